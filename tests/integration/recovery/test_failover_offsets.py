@@ -212,3 +212,27 @@ def test_the_promote_of_an_input_waits_for_a_stuck_output(
     other.abort_transaction(30)
     cutover.wait_for_state(engine, [inbox, output], "STOPPED")
     assert copied() == {0: 60}
+
+
+@pytest.mark.change
+def test_the_offsets_of_a_connector_wait_for_its_output(source_cluster, destination_cluster, start_engine, topic_name):
+    engine, output, offsets = start_engine(), f"{topic_name}-out", f"{topic_name}-connect-offsets"
+    linked(source_cluster, engine, topic_name, [output, offsets])
+    other = cutover.transactional(source_cluster, topic_name)
+    other.begin_transaction()
+    other.produce(output, b"holds the partition back")
+    other.flush(30)
+    add_records(source_cluster, output, 40)
+    add_records(source_cluster, offsets, 1)
+    wait_until(lambda: f"their output: {output}" in str(engine.status()), "the reason")
+    assert topics.log_ends(destination_cluster.bootstrap_servers, offsets) == {0: cutover.RECORDS}
+    other.abort_transaction(30)
+
+    def has_followed():
+        add_records(source_cluster, offsets, 1)  # A connector that never rests.
+        return topics.log_ends(destination_cluster.bootstrap_servers, offsets)[0] > cutover.RECORDS + 3
+
+    wait_until(has_followed, "the offsets to follow")
+    engine.run("mirror", "promote", output, offsets, "--together", "--yes")
+    ends = [topics.log_ends(each.bootstrap_servers, offsets) for each in (source_cluster, destination_cluster)]
+    assert ends[0] == ends[1]

@@ -260,7 +260,7 @@ def test_offsets_wait_for_the_records_of_a_topic_that_was_failed_over_alone(old,
     wait_for(engine, 1)
     engine.run("mirror", "acknowledge", output, "--yes")
     groups.commit(old.bootstrap_servers, topic_name, inbox, {0: 8})
-    wait_until(lambda: "OUTPUT_LEFT_BEHIND" in offset_errors(engine), "the offsets to be held back")
+    wait_until(lambda: "OUTPUT_LEFT_BEHIND" in offset_errors(engine), "the offsets to wait")
     assert groups.committed(new.bootstrap_servers, topic_name, inbox, 1).get(0) not in (7, 8)
     follow_the_advice(engine)
     wait_until(lambda: groups.committed(new.bootstrap_servers, topic_name, inbox, 1) == {0: 8}, "the offsets")

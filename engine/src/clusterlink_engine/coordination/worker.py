@@ -12,12 +12,14 @@ from clusterlink_engine.coordination.messages import Command, Key, ShardGrant, U
 from clusterlink_engine.coordination.mirror_ends import OwnEnds
 from clusterlink_engine.coordination.partition_counts import PartitionCounts
 from clusterlink_engine.coordination.shared_records import decoded
+from clusterlink_engine.model.applications import has_connector_offsets
 from clusterlink_engine.model.links import Direction, Link
 from clusterlink_engine.model.mirrors import MIRRORED, MirrorTopic, PartitionProgress, Phase
 from clusterlink_engine.model.protection import is_synchronous
 from clusterlink_engine.model.reach import Sights
 from clusterlink_engine.model.stored import Stored
 from clusterlink_engine.model.topic_settings import is_chained
+from clusterlink_engine.replication.connector_gate import ConnectorGate
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.replication.drill_gate import DrillGate
 from clusterlink_engine.replication.gap_strategy import GapStrategy
@@ -347,6 +349,7 @@ class LocalWorker:
                     grants[index] = grant
         runtime.mirror(mirror, grants)
         self._keep_drills_out(mirror, runtime)
+        self._delay_connector_offsets(mirror, runtime)
         self._track_batches(mirror, runtime.cursors(mirror.name))
         self._track_ends(mirror, runtime.cursors(mirror.name))
         if grants:
@@ -375,6 +378,12 @@ class LocalWorker:
                 flow = runtime.flow(mirror.direction)
                 on_drill = partial(flow.config_sync.run_now_for, mirror.name)
                 cursor.fetch.admits = DrillGate(cursor, flow.source.cluster, self._tasks, on_drill).admits
+
+    def _delay_connector_offsets(self, mirror: MirrorTopic, runtime: LinkRuntime) -> None:
+        for cursor in runtime.cursors(mirror.name) if has_connector_offsets(mirror.name) else ():
+            if cursor.fetch.usable is None:
+                outputs = runtime.flow(mirror.direction).connector_outputs
+                cursor.fetch.usable = ConnectorGate(cursor, outputs, self._tasks).usable
 
     def _track_batches(self, mirror: MirrorTopic, cursors: list[Cursor]) -> None:
         """Let the cursors of a topic to which a route can fail over remember the last batches of its producers."""

@@ -8,6 +8,8 @@ from typing import NamedTuple
 _REPARTITION = re.compile(r"-repartition$|-subscription-(registration|response)(-\d+)?-topic$", re.IGNORECASE)
 _CHANGELOG = "-changelog"
 
+_CONNECTOR_OFFSETS = re.compile(r"(^|[-_.])connect[-_.](.*[-_.])?offsets?($|[-_.])", re.IGNORECASE)
+
 
 def is_of_streams(topic: str) -> bool:
     """Return whether a topic has the name of an internal topic of Kafka Streams."""
@@ -36,3 +38,8 @@ class WorkingGroup(NamedTuple):
     def owns(self, topic: str) -> bool:
         """Return whether a topic has the name that Kafka Streams gives the internal topics of this group."""
         return topic.startswith(f"{self.name}-") and is_of_streams(topic)
+
+
+def has_connector_offsets(topic: str) -> bool:
+    """Return whether a topic has a usual name of the one in which Kafka Connect stores the positions of source connectors."""
+    return bool(_CONNECTOR_OFFSETS.search(topic))

@@ -28,6 +28,7 @@ class FetchState(Generic[C]):
         splitter: Function that splits fetched records into batches.
         recent: Last batches of the source's producers, if a route may fail over to this mirror. Set by the worker.
         admits: Returns whether a response may be used, if the source can have a drill. Set by the worker.
+        usable: Returns the part of a response that may be used, if it has offsets of connectors. Set by the worker.
         transactions: Transactions of the source that are open behind the fetched records.
         is_awaited: Whether clients wait for the mirror. Set by the replicator.
         is_final: Whether a promote waits for its last records. Set by the replicator.
@@ -43,6 +44,7 @@ class FetchState(Generic[C]):
         self.lag = Lag()
         self.recent: RecentBatches | None = None
         self.admits: Callable[[FetchedPartition], bool] | None = None
+        self.usable: Callable[[FetchedPartition], FetchedPartition | None] | None = None
         self.transactions = OpenTransactions()
         self.is_awaited = False
         self.is_final = False

@@ -31,6 +31,11 @@ async def process_response(cursor: Cursor, response: FetchedPartition, most: int
     """
     if cursor.fetch.admits is not None and not cursor.fetch.admits(response):
         return
+    if cursor.fetch.usable is not None:
+        start = cursor.fetch.usable(response)
+        if start is None:
+            return
+        response = start
     source, offset, portions = cursor.fetch.source, cursor.core.fetch_offset, Portions(response, most)
     while portions.prepare():
         await turns.share()

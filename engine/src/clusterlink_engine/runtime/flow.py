@@ -7,6 +7,7 @@ from clusterlink_engine.admin.topic_admin import TopicAdmin
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.model.links import Direction
 from clusterlink_engine.replication.replicator import Replicator
+from clusterlink_engine.sync.connector_outputs import ConnectorOutputs
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
 from clusterlink_engine.sync.task import SyncTask
 from clusterlink_engine.sync.topic_configs import TopicConfigSyncTask
@@ -32,6 +33,7 @@ class ReplicationFlow:
         replication: Replication of the partitions that this process mirrors.
         config_sync: Topic config sync.
         offset_sync: Consumer offset sync.
+        connector_outputs: What the offsets of source connectors wait for.
     """
 
     def __init__(
@@ -43,6 +45,7 @@ class ReplicationFlow:
         replication: Replicator,
         config_sync: TopicConfigSyncTask,
         offset_sync: ConsumerOffsetSyncTask,
+        connector_outputs: ConnectorOutputs,
         start_writing: Callable[[], None],
     ) -> None:
         """Combine the parts. `start_writing` starts the connection to the destination, if necessary."""
@@ -52,6 +55,7 @@ class ReplicationFlow:
         self.replication = replication
         self.config_sync = config_sync
         self.offset_sync = offset_sync
+        self.connector_outputs = connector_outputs
         self._start_writing = start_writing
         self._is_started = False
 

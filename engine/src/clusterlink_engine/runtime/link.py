@@ -41,6 +41,7 @@ from clusterlink_engine.schemas.task import SchemaSyncTask
 from clusterlink_engine.settings import Replication
 from clusterlink_engine.state.view import View
 from clusterlink_engine.sync.acls import AclSyncTask
+from clusterlink_engine.sync.connector_outputs import ConnectorOutputs
 from clusterlink_engine.sync.consumer_offsets import ConsumerOffsetSyncTask
 from clusterlink_engine.sync.discovery import AutoCreateMirror, AutoCreateOutbound
 from clusterlink_engine.sync.mirror_access import MirrorAccess
@@ -268,6 +269,7 @@ class LinkRuntime:
             offset_sync=ConsumerOffsetSyncTask(
                 source.cluster, destination.cluster, self._now, synced, listeners.may_write
             ),
+            connector_outputs=ConnectorOutputs(source.cluster, destination.cluster, synced.outputs, synced.copying),
             start_writing=start_writing,
         )
 
