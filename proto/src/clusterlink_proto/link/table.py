@@ -338,8 +338,8 @@ _CONSUMER_OFFSET_SYNC = (
         "consumer.offset.sync.enable",
         kept="offsets that were committed",
     )._replace(
-        if_unset="true for a new link without `topic_prefix`, and false with one. An existing link without a prefix keeps "
-        "its value"
+        if_unset="true for a new link without `topic_prefix`, and false with one. An existing link keeps its value, "
+        "unless Terraform has set it"
     ),
     _interval(30_000, "consumer.offset.sync.ms"),
     _switch(

@@ -3,6 +3,8 @@
 The engine has the same rules, but reports errors only during apply.
 """
 
+from typing import Any
+
 import grpc
 
 from clusterlink_proto import v1
@@ -26,6 +28,9 @@ from clusterlink_provider.resources.session import Session
 REPLACES = "replaces"
 
 _ENABLE = ("consumer_offset_sync", "enable")
+
+# Key in the private data: whether the last applied configuration has set that attribute.
+_HAS_SET_ENABLE = "has_set_offset_sync"
 
 _TITLES = {"RETENTION_SHORTENED": "Old records may be deleted", "EXCLUDED_TOPICS": "Excluded topics are still copied"}
 
@@ -76,10 +81,18 @@ def _attribute(state: Object | None, group: str, name: str) -> Value:
     return inner.get(name) if isinstance(inner, dict) else None
 
 
+def remember_offset_sync(private: dict[str, Any], config: Object) -> None:
+    """Store whether an applied configuration sets `enable`, so that its removal can be told from an older link."""
+    private.pop(_HAS_SET_ENABLE, None)
+    if _attribute(config, *_ENABLE) is not None:
+        private[_HAS_SET_ENABLE] = True
+
+
 def _plan_offset_sync(context: PlanContext[Session]) -> None:
     """Replace the schema's default of `enable` for a link without a prefix.
 
-    An existing link keeps its value, so that an upgrade of the provider changes none. A change from outside is undone.
+    An existing link keeps its value, so that an upgrade of the provider changes none. A change from outside is undone,
+    and an attribute that was removed from the configuration returns to true.
     """
     planned, prior, (group, name) = context.planned, context.prior, _ENABLE
     if planned is None or not isinstance(planned[group], dict) or _attribute(context.config, group, name) is not None:
@@ -91,10 +104,14 @@ def _plan_offset_sync(context: PlanContext[Session]) -> None:
         return
     if prior is None or context.replace:
         context.planned = planned | {group: planned[group] | {name: True}}
-    elif ".".join(_ENABLE) in drift.paths(context.private):
-        undone = planned | {group: planned[group] | {name: not _attribute(prior, group, name)}}
-        context.planned = planning.reset_computed(SCHEMA, prior, undone, context.config)
-    elif _attribute(prior, group, name) is True:
+        return
+    before = _attribute(prior, group, name) is True
+    wanted = not before if ".".join(_ENABLE) in drift.paths(context.private) else before
+    wanted |= _HAS_SET_ENABLE in context.private
+    if wanted != before:
+        changed = planned | {group: planned[group] | {name: wanted}}
+        context.planned = planning.reset_computed(SCHEMA, prior, changed, context.config)
+    elif before:
         context.planned = planning.with_prior_values(SCHEMA, prior, planned, context.config, [_ENABLE])
 
 

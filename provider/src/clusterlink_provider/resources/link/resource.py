@@ -74,6 +74,7 @@ class LinkResource(identities.Importable):
         message = convert.to_message(planned, context.config)
         token, replaced = str(uuid.uuid4()), context.private.pop(plan.REPLACES, "")
         context.private.clear()  # Terraform passes on the private data of a replaced link.
+        plan.remember_offset_sync(context.private, context.config)
         try:
             link = when_arrived(
                 session,
@@ -128,6 +129,7 @@ class LinkResource(identities.Importable):
         context.state = convert.from_message(link, planned)
         drift.hide_later_changes(context, SCHEMA)
         drift.clear(context.private)
+        plan.remember_offset_sync(context.private, context.config)
         problems.forget(context.private)
         if not drift.paths(context.private):
             operators.forget_moved(context.private)
