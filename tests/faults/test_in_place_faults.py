@@ -98,7 +98,9 @@ def test_the_old_cluster_returns_with_logs_that_were_cut(
         _write(old, name, 5, seed=4)
         assert assert_differ_as_stored(engine, old, new, name) == [(0, RECORDS, end)] * is_kept
         assert (_ids(engine, name) == before[name]) == (keeps or not count)
-        assert _offset(old, group, name) == (max(end, _FAILOVER + 20) if is_kept else RECORDS + 10), name
+        # Inside a range, the group has read none of the records that this cluster has there.
+        moved = RECORDS if end > _FAILOVER + 20 else _FAILOVER + 20
+        assert _offset(old, group, name) == (moved if is_kept else RECORDS + 10), name
         # The group that has not moved has read the lost records, which the other cluster brings back.
         assert _offset(old, stays, name) == (min(end, _FAILOVER) if is_kept else RECORDS if count else _FAILOVER), name
 

@@ -105,7 +105,7 @@ def test_a_foreign_write_shifts_one_window_at_most(start_cluster, start_engine, 
         exact_end = int(re.search(r"exact below offset (\d+)", mirror.error_message)[1])
         assert 0 <= copy.end - exact_end - 1 <= MAX_IN_FLIGHT * _BATCH
         assert f"to {copy.end - 1}. That shifts {copy.end - exact_end - 1:,} records." in mirror.error_message
-        (problem,) = copy.engine.status().problems
+        problem = wait_until(lambda: copy.engine.status().problems, "the next overview")[0]
         assert (problem.code, problem.actions[0].code) == ("WRONG_RECORDS", "REPAIR")
 
 

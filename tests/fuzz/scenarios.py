@@ -121,6 +121,7 @@ async def _offsets(cluster: AskedCluster) -> None:
     await consumer_groups.list_groups(cluster, NODE)
     found, errors = await group_offsets.fetch_offsets(cluster, NODE, [GROUP_ID])
     assert {*found, *errors} <= {GROUP_ID}
+    await group_offsets.delete_offsets(connection, GROUP_ID, _PARTITIONS)
 
 
 async def _share_groups(cluster: AskedCluster) -> None:

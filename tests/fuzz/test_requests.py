@@ -156,17 +156,24 @@ def _call(channel: grpc.Channel, bootstrap: str, seed: int, case: int) -> tuple[
     return path, grpc.StatusCode.OK, ""
 
 
-def _stored(engine: EngineProcess) -> tuple[list[bytes], list[tuple[str, str, str]]]:
+def _stored(engine: EngineProcess) -> tuple[list[str], list[tuple[str, str, str]]]:
     """Return the stored links without fields that change by themselves, and the stored mirror topics."""
     with engine.api() as api:
         links = list(api.links.ListLinks(v1.ListLinksRequest(), timeout=60).links)
         mirrors = api.mirror_topics.ListMirrorTopics(v1.ListMirrorTopicsRequest(), timeout=60).mirror_topics
     for link in links:
-        for field in ("state", "state_since", "error", "error_message", "tasks", "gap_filling", "write_guard"):
+        for field in (
+            "state",
+            "state_since",
+            "error",
+            "error_message",
+            "tasks",
+            "gap_filling",
+            "gap_writes",
+            "write_guard",
+        ):
             link.ClearField(field)
-    return [link.SerializeToString(deterministic=True) for link in links], [
-        (m.name, m.link, m.source_topic) for m in mirrors
-    ]
+    return "".join(map(str, links)).splitlines(), [(m.name, m.link, m.source_topic) for m in mirrors]
 
 
 @pytest.fixture

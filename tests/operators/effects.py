@@ -277,7 +277,9 @@ def _unblock(command, before, now, snapshot):
 
 
 def _acknowledge(command, before, now, snapshot):
-    if now.message.former_source.unacknowledged_records and before.message.former_source.unacknowledged_records:
+    # The engine may see newer records only afterwards, and no user can have known of these.
+    newer = max(now.message.former_source.records - before.message.former_source.records, 0)
+    if now.message.former_source.unacknowledged_records > newer and before.message.former_source.unacknowledged_records:
         yield "the records are not acknowledged"
 
 

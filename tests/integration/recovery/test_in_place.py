@@ -62,7 +62,7 @@ def test_a_failback_keeps_each_topic_without_a_tail(
     engine.verify("link")
 
 
-def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
+def test_a_kept_tail_is_never_silent_and_no_group_skips_it(
     source_cluster, destination_cluster, start_engine, topic_name
 ):
     old, new, name, group = source_cluster, destination_cluster, topic_name, f"{topic_name}-group"
@@ -89,7 +89,7 @@ def test_a_kept_tail_is_never_silent_and_no_group_enters_it(
 
     groups.commit(new.bootstrap_servers, group, name, {0: RECORDS + 5})
     engine.run("failback", "link", "--yes", "--differences", "keep")
-    assert offset_of(old, group, name) == RECORDS + 30
+    assert offset_of(old, group, name) == RECORDS, "it has read none of the records that this cluster has in the range"
     engine.kill()
     engine.start()
     write(old, name, 10, seed=3)

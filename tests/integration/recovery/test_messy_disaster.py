@@ -213,6 +213,7 @@ def test_a_messy_disaster_fits_on_one_screen(start_cluster, start_engine, shop):
     assert "are set aside." in terminal.run("status", code=1)
     assert f"clusterlink replay shop --topic {PAYMENTS}" in terminal.paste()
     terminal.paste()  # No application of the shop writes them again.
+    wait_until(lambda: not _link(engine).not_ready_reason, "the next verdict on its readiness")
     assert "Everything is healthy." in terminal.run("status")
 
     print(terminal.text)  # noqa: T201 - see the module

@@ -242,12 +242,13 @@ def test_an_acknowledgement_does_not_cover_the_topic_that_replaces_the_old_sourc
     write(old, name, "a1", "b1")
     wait_for(engine, 2)
     engine.run("mirror", "acknowledge", name, "--yes")
-    follow_the_advice(engine)
+    wait_until_healthy(engine)
+    engine.run("replay", "link", "--yes")
     topics.delete(old.bootstrap_servers, name)
     topics.create(old.bootstrap_servers, name, is_empty=True)
     write(old, name, "c1")
     wait_for(engine, 1)
-    assert as_json(engine, "mirror", "describe", name)["former_source"]["unacknowledged_records"] == 1
+    assert "Replayed 1 record." in follow_the_advice(engine)
 
 
 @pytest.mark.change
@@ -262,5 +263,5 @@ def test_offsets_wait_for_the_records_of_a_topic_that_was_failed_over_alone(old,
     groups.commit(old.bootstrap_servers, topic_name, inbox, {0: 8})
     wait_until(lambda: "OUTPUT_LEFT_BEHIND" in offset_errors(engine), "the offsets to wait")
     assert groups.committed(new.bootstrap_servers, topic_name, inbox, 1).get(0) not in (7, 8)
-    follow_the_advice(engine)
+    engine.run("replay", "link", "--yes")
     wait_until(lambda: groups.committed(new.bootstrap_servers, topic_name, inbox, 1) == {0: 8}, "the offsets")

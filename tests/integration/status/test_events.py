@@ -83,8 +83,9 @@ def test_the_story_of_a_failover(
     )
 
     def story(engine: EngineProcess) -> list[tuple[str, str, str, str]]:
-        # The watch on the former source adds its event some seconds after the failover.
-        found = [one for one in lines(engine, "--mirror-topic", orders) if one["state"] != "FORMER_SOURCE_HAS_RECORDS"]
+        # The watch on the former source adds its events some seconds after the failover.
+        later = ("FORMER_SOURCE_HAS_RECORDS", "SET_ASIDE")
+        found = [one for one in lines(engine, "--mirror-topic", orders) if one["state"] not in later]
         return [(event["kind"], event["caller"], event["method"], event["state"]) for event in found]
 
     expected = [
@@ -97,7 +98,7 @@ def test_the_story_of_a_failover(
     ]
     assert story(other) == expected
     assert 'There is no link "rd". The links are: dr.' in other.run("events", "--link", "rd", code=1).stderr
-    (last,) = [one for one in lines(other, "--mirror-topic", orders, "--limit", "2") if one["state"] == "STOPPED"]
+    (last,) = [one for one in lines(other, "--mirror-topic", orders, "--limit", "3") if one["state"] == "STOPPED"]
     assert last["records_lost"] == 25
     assert "25 records of 1 partition are missing" in last["message"]
 

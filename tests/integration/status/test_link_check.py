@@ -280,6 +280,7 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
     statuses = {row: check.severity for row, check in found.items() if check.severity is not Severity.OK}
     assert statuses == {
         (Side.REMOTE, "an authorizer"): Severity.ERROR,
+        (Side.REMOTE, "cluster id"): Severity.WARNING,
         (Side.LOCAL, "an authorizer"): Severity.ERROR,
         (Side.LOCAL, "auto.create.topics.enable"): Severity.WARNING,
         (Side.LOCAL, "socket.request.max.bytes"): Severity.WARNING,
@@ -287,7 +288,7 @@ def test_clusters_without_authorizers_and_their_settings(start_cluster: Callable
     }
     assert "3000000" in found[Side.LOCAL, "socket.request.max.bytes"].detail
     assert found[Side.REMOTE, "clock"].severity is Severity.OK
-    assert found[Side.REMOTE, "cluster id"].detail == cluster.cluster_id
+    assert found[Side.REMOTE, "cluster id"].detail.startswith(f"{cluster.cluster_id} is the local cluster itself")
     itself = link.model_copy(update={"topic_prefix": ""})
     other = link.model_copy(update={"remote": remote.model_copy(update={"cluster_id": "another"})})
     for wrong, text in ((itself, "is the local cluster itself"), (other, "another was expected")):

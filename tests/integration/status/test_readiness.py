@@ -6,6 +6,7 @@ import time
 import pytest
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
+from clusterlink_engine.checks.facts.status import Sides
 from clusterlink_engine.checks.selection import GATHERED, RULES
 from clusterlink_proto import v1
 from tests.support import cutover, groups, kafka_scripts, rights, topics
@@ -125,7 +126,7 @@ def test_previews_say_what_readiness_says(secured_clusters, start_engine, topic_
         readiness = verdicts(_findings(engine).values())
         assert {kind for code, *_ in readiness if len(kinds[code]) == 1 for kind in kinds[code]} == {
             rule.kind for rule in rules
-        }
+        } - {Sides}  # Its only finding needs a link within one cluster.
         for verb in ("failover", "promote", "reverse-and-start"):
             action = f"MIRROR_TOPIC_ACTION_{verb.upper().replace('-', '_')}"
             request = v1.ChangeMirrorTopicsRequest(action=action, link="link", all=True, validate_only=True)

@@ -38,6 +38,9 @@ _LOOK_SECONDS = 30.0
 # Shortest pause between two verdicts for `status`, and the same as a multiple of the time that they take.
 _VERDICT_SECONDS, _VERDICT_FACTOR = 5.0, 50
 
+# An operator waits for a link that is not ready, as after a failback.
+_NOT_READY_SECONDS = 1.0
+
 # Callers within this time share one reading.
 _FRESH_SECONDS = 2.0
 
@@ -170,7 +173,8 @@ class Readiness:
         """Judge all links, and read the clusters of those that mirror something, again and again."""
         seconds = 0.0
         while True:
-            await asyncio.sleep(min(max(_VERDICT_SECONDS, _VERDICT_FACTOR * seconds), _LOOK_SECONDS))
+            shortest = _NOT_READY_SECONDS if any(self._reasons.values()) else _VERDICT_SECONDS
+            await asyncio.sleep(min(max(shortest, _VERDICT_FACTOR * seconds), _LOOK_SECONDS))
             began, links = time.monotonic(), {link.link_id: link for link in self._state.links.values()}
             self._surveys = {key: survey for key, survey in self._surveys.items() if key[0] in links}
             self._reasons = {key: reason for key, reason in self._reasons.items() if key in links}
