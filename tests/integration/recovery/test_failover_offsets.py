@@ -226,6 +226,7 @@ def test_the_offsets_of_a_connector_wait_for_its_output(source_cluster, destinat
     add_records(source_cluster, offsets, 1)
     wait_until(lambda: f"their output: {output}" in str(engine.status()), "the reason")
     assert topics.log_ends(destination_cluster.bootstrap_servers, offsets) == {0: cutover.RECORDS}
+    assert engine.mirror(offsets).lag.records == 1
     other.abort_transaction(30)
 
     def has_followed():
@@ -236,3 +237,28 @@ def test_the_offsets_of_a_connector_wait_for_its_output(source_cluster, destinat
     engine.run("mirror", "promote", output, offsets, "--together", "--yes")
     ends = [topics.log_ends(each.bootstrap_servers, offsets) for each in (source_cluster, destination_cluster)]
     assert ends[0] == ends[1]
+
+
+@pytest.mark.nightly
+def test_a_position_in_an_open_transaction_waits_for_its_output(
+    source_cluster, destination_cluster, start_engine, topic_name
+):
+    engine, output, offsets = start_engine(), f"{topic_name}-out", f"{topic_name}-connect-offsets"
+    linked(source_cluster, engine, topic_name, [output, offsets])
+    slow, first, second = (cutover.transactional(source_cluster, f"{topic_name}-{task}") for task in range(3))
+    for task, names in ((slow, [output]), (first, [offsets]), (second, [output, offsets])):
+        task.begin_transaction()
+        for name in names:
+            task.produce(name, b"value")
+            task.flush(30)
+    first.commit_transaction(30)
+
+    def copied():
+        return topics.log_ends(destination_cluster.bootstrap_servers, offsets)[0] - cutover.RECORDS
+
+    wait_until(lambda: copied() == 1, "the first position")
+    second.commit_transaction(30)
+    wait_until(lambda: copied() > 1 or f"their output: {output}" in str(engine.status()), "the reason")
+    assert copied() == 1
+    slow.abort_transaction(30)
+    wait_until(lambda: copied() > 1, "the second position")

@@ -265,3 +265,47 @@ def test_offsets_wait_for_the_records_of_a_topic_that_was_failed_over_alone(old,
     assert groups.committed(new.bootstrap_servers, topic_name, inbox, 1).get(0) not in (7, 8)
     engine.run("replay", "link", "--yes")
     wait_until(lambda: groups.committed(new.bootstrap_servers, topic_name, inbox, 1) == {0: 8}, "the offsets")
+
+
+@pytest.mark.nightly(but="undo")
+@pytest.mark.change
+@pytest.mark.parametrize("cause", ["undo", "promote"])
+def test_a_compacted_topic_gets_a_lost_value_that_is_newer_than_its_own(old, new, start_engine, topic_name, cause):
+    name = topic_name
+    topics.create(old.bootstrap_servers, name, config={"cleanup.policy": "compact"}, is_empty=True)
+    write(old, name, "z0")
+    engine = start_engine()
+    engine.create_link("link", old.bootstrap_servers)
+    engine.create_mirror("link", name)
+    engine.wait_until_caught_up(name, old)
+    active, other = (old, new) if cause == "undo" else (new, old)
+    engine.run("mirror", "failover" if cause == "undo" else "promote", name, "--yes")
+    write(active, name, "k1")
+    write(other, name, "k2")
+    if cause == "undo":
+        engine.run("failover", "link", "--undo", "--yes")
+    wait_for(engine, 1)
+    assert "Replayed 1 record." in follow_the_advice(engine)
+    assert [each.value for each in sorted(in_topic(active, name))] == [b"z0", b"k1", b"k2"]
+
+
+@pytest.mark.change
+def test_a_mirror_topic_whose_records_wait_is_not_deleted_without_a_question(old, engine, topic_name):
+    engine.run("failover", "link", "--yes")
+    write(old, topic_name, "a1")
+    wait_for(engine, 1)
+    refused = engine.run("mirror", "delete", topic_name, code=2)
+    assert "First: clusterlink replay link" in " ".join(refused.stderr.split())
+    follow_the_advice(engine)
+    engine.run("mirror", "delete", topic_name)
+
+
+@pytest.mark.change
+def test_a_write_to_a_paused_mirror_is_a_problem(old, new, engine, topic_name):
+    engine.run("link", "pause", "link")
+    write(new, topic_name, "stray1")
+    wait_until(lambda: [each.code for each in engine.status().problems] == ["WRITTEN_IN_PAUSE"], "the problem")
+    engine.run("link", "resume", "link")
+    wait_for(engine, 1)
+    follow_the_advice(engine)
+    assert written(old, topic_name) == Counter(["stray1"])

@@ -212,6 +212,8 @@ class Play:
         is_old_source = any(flow.is_stopped and (flow.topic, flow.source) == (topic, site) for flow in flows)
         if not (is_old_source and self._sites.is_reachable(site) and active not in self._user.paused):
             return
+        if topics.settings(self._sites.clusters[site].bootstrap_servers, topic)["cleanup.policy"] == "compact":
+            return
         log, end = self._sites.logs(site)[topic], time.monotonic() + _WATCHING_SECONDS
         self._applications.stop()
         for group in GROUPS:  # A group that lags by more than the retention loses records without any mirror.

@@ -8,6 +8,7 @@ import time
 from clusterlink_engine.cli.main import make_parser
 from tests.operators.disasters.applications import LAGGING
 from tests.operators.disasters.verdicts import violation
+from tests.operators.snapshot import LINK
 
 _EXIT_WAITING = 3
 _TIMEOUT_SECONDS = 20  # Then the operator presses Ctrl-C, and reads what the command waits for.
@@ -16,7 +17,7 @@ _HESITATING_SECONDS = 10  # For a problem that may end by itself.
 _RETRY_SECONDS = 5
 _LOOK_SECONDS = 0.25
 _MAX_PASTES = 15
-_MAX_ATTEMPTS = 4
+_MAX_ATTEMPTS = 6
 
 _ONLY_READING = ("list", "describe", "check", "verify", "readiness", "status", "events")
 _CUTOVERS = ("mirror promote", "mirror reverse-and-start")
@@ -89,6 +90,8 @@ class User:
                 self._applications.stop()
             if printed.was_interrupted or "producer" in text:
                 self._applications.stop_producers()
+            if f"link resume {LINK}" in text:
+                self.run(site, ["link", "resume", LINK])
             if _LET_WORK.search(text):
                 self._applications.read(LAGGING)
             has_interrupted |= printed.was_interrupted

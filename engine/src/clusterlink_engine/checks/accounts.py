@@ -25,6 +25,9 @@ _SEEN_SECONDS = 60.0
 # An account also changes with time. With thousands of sets, computing all for each `status` would take seconds.
 _CACHE_MS_PER_SET = 30
 
+# A former source that responds is read within this time after its failover.
+_FIRST_READ_MS = 3000
+
 
 class _Cached(NamedTuple):
     """Account of one mirror topic, and the immutable records from which it was computed."""
@@ -74,6 +77,18 @@ class Accounts:
         left = ((mirror, self._left_behind(mirror, sets.get(mirror.name, ()))) for mirror in mirrors)
         losses = (TopicLoss(mirror.name, mirror, None, left_behind=records) for mirror, records in left)
         return [part for loss in losses for part in account(loss, now)]
+
+    def unread(self, names: Iterable[str]) -> list[str]:
+        """Return those of some mirror topics whose failover may have left records behind that are not set aside."""
+
+        def is_unread(mirror: MirrorTopic) -> bool:
+            reading, known = self._former_sources.reading(mirror), self._former_sources.of(mirror)
+            if reading is None or reading.read_at is None:
+                return now_ms() - mirror.failed_over_at > _FIRST_READ_MS or bool(reading and reading.error)
+            return known is not None and known.unsecured > 0
+
+        mirrors = filter(None, map(self._view.mirrors.get, names))
+        return [mirror.name for mirror in mirrors if mirror.is_failed_over and is_unread(mirror)]
 
     def problems(self) -> Iterator[Problem]:
         """Yield a problem for each link whose lost records wait, or are gone."""

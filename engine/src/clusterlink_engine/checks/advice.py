@@ -211,6 +211,12 @@ KINDS: Mapping[str, ProblemKind] = {
         (Remedy.DESCRIBE, Remedy.REBUILD),
         "mirror topics lack older records",
     ),
+    "WRITTEN_IN_PAUSE": ProblemKind(
+        "Mirror topic {} was written while it is paused",
+        "Stop that client, and resume the link or the mirror topic. The engine then sets the records aside for a replay.",
+        (Remedy.DESCRIBE,),
+        "mirror topics were written while they are paused",
+    ),
     "BLOCK_LIFTED": ProblemKind(
         "The former source of {} is no longer blocked",
         f"To block it again, set max.message.bytes={BLOCK['max.message.bytes']} in the tool that manages that topic. "
@@ -340,7 +346,7 @@ _RUNBOOKS: Mapping[str, tuple[str, ...]] = {
     "sync-has-errors": ("TASK_FAILING", "PERMISSION_MISSING", "LINK_RETRYING", "TOPICS_NOT_COPIED", "EXCLUDED_TOPICS"),
     "mirror-has-failed": (
         *("MAY_BE_ONLY_COPY", "FOREIGN_WRITE", "MIRROR_CHANGED", "RECORDS_NOT_COPYABLE", "MAY_DIFFER"),
-        *("WRONG_RECORDS", "DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
+        *("WRONG_RECORDS", "WRITTEN_IN_PAUSE", "DIVERGED", "STARTS_LATER", EXTRA_PARTITIONS),
     ),
     "lag-grows": ("WAITING", "RESTORING", RETRYING, "STALLED", "LATE", "RECORDS_LOST", "QUOTA_EXCEEDED", "DISK_FULL"),
     "route-needs-attention": (

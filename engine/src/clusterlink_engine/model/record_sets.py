@@ -104,9 +104,11 @@ class Census(Stored):
     partition_count: int = 0
     """Number of the partitions among which their producers have spread the keys."""
     cuts: dict[int, int] = Field(default_factory=dict)
-    """Ends of the mirror at the failover. Records from there on are newer than the lost ones."""
+    """Ends of the mirror at the failover. Records from there on may be newer than the lost ones."""
     late_copies: dict[int, tuple[Span, ...]] = Field(default_factory=dict)
     """Offsets behind `cuts` that have late batches of the link. Their records are older than the lost ones."""
+    has_no_failover: bool = False
+    """Whether no failover has left them behind, so that they may be newer than any record behind `cuts`."""
 
 
 class Landing(Stored):
@@ -298,7 +300,7 @@ class RecordSet(Named):
 
     @property
     def cuts(self) -> Mapping[int, int]:
-        """Offsets from which the topic of the applications has records that are newer than its lost ones."""
+        """Offsets from which the topic of the applications has records that may be newer than its lost ones."""
         firsts = {index: some[0][0] for index, some in self.loss.offsets.items()}
         return firsts | (self.loss.census.cuts if self.loss.census else {})
 

@@ -140,7 +140,8 @@ class Previews:
         names = {mirror.name for mirror in mirrors}
         for link in sorted({mirror.link for mirror in mirrors}):
             parts = [part for part in self.accounts.in_sets(link) if part.topic in names]
-            yield from judge(SetsLeft(link, parts))
+            unread = self.accounts.unread(mirror.name for mirror in mirrors if mirror.link == link)
+            yield from judge(SetsLeft(link, parts, unread))
 
     async def _registries(self, mirrors: Sequence[MirrorTopic]) -> list[Finding]:
         """Return a warning for each source with schemas that becomes a mirror, although its registry may be running."""

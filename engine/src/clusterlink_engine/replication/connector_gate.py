@@ -4,7 +4,7 @@ import asyncio
 from math import inf
 from typing import Protocol
 
-from clusterlink_engine.base.aio import Tasks
+from clusterlink_engine.base.aio import Tasks, now_ms
 from clusterlink_engine.base.printable import some_of
 from clusterlink_engine.replication.cursor import Cursor
 from clusterlink_engine.wire.protocol.fetch import FetchedPartition
@@ -45,15 +45,19 @@ class ConnectorGate:
             return response
         if safe:
             return response._replace(records=response.records[: sum(len(each.view) for each in safe)])
-        name, fetch = self._cursor.core.name, self._cursor.fetch
+        core, fetch = self._cursor.core, self._cursor.fetch
+        core.source_high_watermark, core.source_last_stable = response.high_watermark, response.last_stable_offset
+        fetch.lag.seen(now_ms(), response.high_watermark)
+        name = core.name
         if self._waiting is None or self._waiting.done():
-            self._waiting = self._tasks.start(f"wait for the output of {name}", self._wait(response.high_watermark))
+            self._waiting = self._tasks.start(f"wait for the output of {name}", self._wait(response.last_stable_offset))
         fetch.retry.not_before = inf
         fetch.changed()
         self._tasks.start(f"fetch {name} again", self._fetch_after(self._waiting))
         return None
 
     async def _wait(self, end: int) -> None:
+        """Wait for the output below a last stable offset. That of an open transaction is not waited for."""
         await self._outputs.arrived()
         self._safe_end = end
 

@@ -1,6 +1,8 @@
 """Replay into a compacted topic, where an old value must never replace a newer one.
 
-A lost record is due if it is the last one of its key in its set, and the topic has no record of that key since the failover.
+A lost record is due if it is the last one of its key in its set, and the topic has no newer record of that key. What
+applications have written since a failover is newer than what was written before it. Otherwise only timestamps give an order.
+
 Kafka cannot append on such a condition, so a producer can write the key between the check and the append. Therefore the replay
 reads the log again afterwards, and repeats the producer's record behind its own:
 
@@ -71,6 +73,7 @@ class NewestValues:
         self._replayed_before = spans.common(spans.union(*(each.spans for each in siblings)), spans.below(firsts))
         self._position: int | None = 0
         self._last_lost: dict[bytes, int] = {}  # Old offset by key, until the topic has a newer record.
+        self._timestamps: dict[bytes, int] = {}  # Of these records.
         self._goal: dict[int, int] = {}
         # These two tell whether a key without a newer record may have had a tombstone. See `_is_doubtful`.
         self._older_keys: set[bytes] = set()
@@ -126,22 +129,28 @@ class NewestValues:
             is_lost = spans.contains(self._set.loss.offsets, index, record.offset)
             if is_lost and record.key is not None and UNDECIDED not in dict(record.headers):
                 key = _digest(index, record.key)
-                self._last_lost[key] = max(record.offset, self._last_lost.get(key, 0))
+                if record.offset >= self._last_lost.get(key, 0):
+                    self._last_lost[key], self._timestamps[key] = record.offset, record.timestamp
 
     def _note_present(self, index: int, records: Sequence[Record]) -> None:
         for record in records:
             key = _digest(index, record.key or b"")
             if record.offset >= self._cuts[index]:
                 self._newer_records[index] += 1
-                if not (spans.contains(self._late_copies, index, record.offset) or self._is_older(index, record)):
+                if key in self._last_lost and not self._is_older(index, record, self._timestamps[key]):
                     self._last_lost.pop(key, None)
             elif key in self._last_lost:
                 self._older_keys.add(key)
 
-    def _is_older(self, index: int, record: Record) -> bool:
-        """Return whether a record of the topic is the replay of one that came before those of this set."""
-        old_offset = offset_in(record, OLD_OFFSET)
-        return old_offset is not None and spans.contains(self._replayed_before, index, old_offset)
+    def _is_older(self, index: int, record: Record, lost_at: int) -> bool:
+        """Return whether a record behind the cut came before the lost record of its key, which has some timestamp."""
+        if spans.contains(self._late_copies, index, record.offset):
+            return True
+        old_offset, loss = offset_in(record, OLD_OFFSET), self._set.loss
+        if old_offset is not None:
+            return spans.contains(self._replayed_before, index, old_offset) or record.timestamp < lost_at
+        is_late = lost_at > loss.at or (loss.census is not None and loss.census.has_no_failover)
+        return is_late and record.timestamp < lost_at
 
     def _is_doubtful(self, index: int, record: Record) -> bool:
         """Return whether the record could bring back a key that was deleted after the failover.

@@ -464,7 +464,12 @@ def _with_loss(record_set: RecordSet, occasion: Occasion, elsewhere: Spans) -> R
         cuts = mirror.end_offsets | drill_ends if mirror.stop is not None else {}
         # Producers have spread their keys over the partitions of either topic.
         count = min(len(occasion.log.topic.partitions), mirror.partition_count)
-        census = Census(partition_count=count, cuts=cuts, late_copies=spans.union(occasion.late_copies))
+        census = Census(
+            partition_count=count,
+            cuts=cuts,
+            late_copies=spans.union(occasion.late_copies),
+            has_no_failover=occasion.cause is not Cause.RESTORE or not mirror.failed_over_at,
+        )
     at = loss.at or mirror.failed_over_at or now_ms()
     in_place = offsets if occasion.is_in_place else loss.in_place
     return record_set.changed_loss(offsets=offsets, in_place=in_place, at=at, census=census)

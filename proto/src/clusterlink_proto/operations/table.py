@@ -206,7 +206,7 @@ _ROWS = (
         "Give applications the records that a failover has lost.",
         "Replayed the records that a failover had lost.",
         action="clusterlink_replay",
-        details="After a failback has set them aside, it appends them to the topics that applications use now. Each is "
+        details="It appends the records that are set aside to the topics that applications use now. Each is "
         "written once, also if you repeat it. Records of transactions are left out unless you name their topic.",
         of_all="mirror topics that have lost records",
         is_final=True,

@@ -88,10 +88,11 @@ class RemovalRequest(NamedTuple):
 
 
 class SetsLeft(NamedTuple):
-    """Records in the sets of mirror topics that are deleted, or of their link."""
+    """Records in the sets of mirror topics that are deleted, or of their link. `unread` may lack further ones."""
 
     link: str
     parts: Sequence[Part]
+    unread: Sequence[str] = ()
 
 
 class Rebuild(NamedTuple):

@@ -77,7 +77,13 @@ def no_set_is_left(facts: SetsLeft) -> Iterator[Finding]:
         text = (
             f"These sets have {lost.amount(parts)}: {sets}. Without their mirror topics, they can only be saved.{first}"
         )
-        yield Finding("SETS_LEFT", Severity.WARNING, text)
+        yield Finding("SETS_LEFT", Severity.ERROR, text)
+    if facts.unread:
+        text = (
+            f"The former sources of {some_of(facts.unread)} may have records that are not set aside. Without their mirror "
+            "topics, the engine stops waiting for these."
+        )
+        yield Finding("SETS_LEFT", Severity.ERROR, text)
 
 
 @rule(CutoverRequest, "DIVERGED_RANGE")

@@ -126,6 +126,7 @@ def new_copy_is_complete(facts: TopicStatus) -> Iterator[Finding]:
 @rule(
     TopicStatus,
     "FORMER_SOURCE_WRITTEN",
+    "WRITTEN_IN_PAUSE",
     "BLOCK_LIFTED",
     "STARTS_LATER",
     "MAY_DIFFER",
@@ -147,6 +148,9 @@ def records_arrive(facts: TopicStatus) -> Iterator[Finding]:
         severity = Severity.ERROR if former.is_growing else Severity.WARNING
         found = _found(topic, "FORMER_SOURCE_WRITTEN", severity, text, former.since.timestamp() * 1000)
         yield found._replace(follows_failover=topic.mirror.stop is Verb.FAILOVER)
+    elif topic.is_written_in_pause:
+        text = "Another client has written records to it that applications at its source lack."
+        yield _found(topic, "WRITTEN_IN_PAUSE", Severity.WARNING, text)
     elif topic.is_block_lifted:
         text = "Another client has changed max.message.bytes of the former source, so producers can write to it again."
         yield _found(topic, "BLOCK_LIFTED", Severity.WARNING, text)

@@ -42,7 +42,8 @@ _FRESH_FACTOR, _LONGEST_FRESH_SECONDS = 20, 2.0
 # Time over which the current throughput is measured, if the engine looked often enough.
 _RATE_MS = 5_000
 
-_RESTING = (MirrorTopicState.STOPPED, MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
+_PAUSED = (MirrorTopicState.PAUSED, MirrorTopicState.LINK_PAUSED)
+_RESTING = (MirrorTopicState.STOPPED, *_PAUSED)
 
 ALL = ""
 """Name of the series with all links."""
@@ -78,6 +79,7 @@ class TopicNow:
         without_room: Number of partitions that wait because a disk is nearly full.
         is_block_lifted: Whether its former source accepts records, although the engine has left it blocked.
         has_wrong_records: See `PartitionFailure`.
+        is_written_in_pause: Whether another client has written to it, which only a resume turns into a failure.
     """
 
     mirror: MirrorTopic
@@ -95,6 +97,7 @@ class TopicNow:
     without_room: int = 0
     is_block_lifted: bool = False
     has_wrong_records: bool = False
+    is_written_in_pause: bool = False
 
     @property
     def is_held_by_quota(self) -> bool:
@@ -305,6 +308,7 @@ class Overview:
                     sum(copy.without_room for copy in copies.values()),
                     self._former_sources.is_block_lifted(mirror),
                     self._has_wrong_records(mirror, entered),
+                    entered.state in _PAUSED and bool(self._lags.foreign_from(mirror)),
                 )
             )
         self._topics = {topic.mirror.name: topic for some in topics.values() for topic in some}

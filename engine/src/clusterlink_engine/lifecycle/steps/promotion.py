@@ -18,7 +18,7 @@ from math import inf
 from clusterlink_engine.admin.open_transactions import described, open_transactions
 from clusterlink_engine.base.aio import now_ms
 from clusterlink_engine.base.errors import KafkaError, NotLeadingError
-from clusterlink_engine.base.printable import duration, some_of
+from clusterlink_engine.base.printable import command_line, duration, some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.diverged_ranges import groups_before_range
 from clusterlink_engine.lifecycle.status.missing_offsets import missing_offsets
@@ -245,7 +245,7 @@ class Promotion:
     def _missing(self, mirror: MirrorTopic, ends: Ends, *, may_block: bool = False) -> str | None:
         """Return which records a mirror topic lacks. With `may_block`, a few do not count."""
         if self._state.links[mirror.link].paused:
-            return "the link is paused"
+            return f"the link is paused. Run `{command_line('link resume', [mirror.link])}`"
         statuses = self._processes.statuses(mirror.name)
         text, count = missing_offsets(mirror.partition_count, statuses, ends[mirror.name])
         return None if may_block and 0 < count <= _BLOCK_OFFSETS else text

@@ -51,7 +51,7 @@ _NOTICES = {
     Notice.ABANDONED: "It was given up, because no client watches any more.",
     Notice.STARTING_FAILOVER: "starting the failover",
     Notice.IRREVERSIBLE: "This cannot be undone.",
-    Notice.NO_DRILL: "This failover was not declared a drill. No replay returns what applications have written since.",
+    Notice.NO_DRILL: "This failover was not declared a drill. What applications have written since is set aside for a replay.",
     Notice.PREPARING_LINK: "preparing the link",
     Notice.LINK_RESUMED: "The link is resumed.",
     Notice.MODE_CHANGED: "The link becomes BIDIRECTIONAL.",
