@@ -516,15 +516,17 @@ def test_the_test_values_of_a_drill_that_became_real_are_not_newer(old, new, tab
 
 
 @pytest.mark.nightly
-def test_a_compacted_topic_is_refused_if_both_clusters_have_added_partitions(old, new, table, topic_name):
+def test_a_newer_value_counts_also_in_a_partition_that_was_added(old, new, table, topic_name):
     name = topic_name
     table.pause(name)
-    produce.write(old.bootstrap_servers, name, _keyed(moved="lost"))
+    produce.write(old.bootstrap_servers, name, _keyed(moved="lost", stays="lost"))
     table.run("failover", "link", "--yes")
     for cluster in (old, new):
         topics.grow(cluster.bootstrap_servers, name, 3)
+    produce.write(new.bootstrap_servers, name, [Record(b"moved", b"newer", partition=2)])
     table.run("failback", "link", "--yes")
-    assert "has got more partitions" in _replay(table, name, code=1).stderr
+    assert " ".join(_replay(table, name).stdout.split()).startswith("Replayed 1 record. Left out 1 record")
+    assert _values(old, name) == {"older": "0", "moved": "newer", "stays": "lost"}
 
 
 _EAGER = {

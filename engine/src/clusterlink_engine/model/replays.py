@@ -168,10 +168,6 @@ def former_partition_count(sets: Sequence[RecordSet], target: ReplayTarget) -> i
 def _of_compaction(sets: Sequence[RecordSet], target: ReplayTarget) -> str:
     if not target.is_compacted:
         return ""
-    if former_partition_count(sets, target):
-        return (
-            f"{target.text} is compacted and has got more partitions, so a newer value of a key may be in another one"
-        )
     if any(record_set.tally.records > MAX_KEYS for record_set in sets):
         return f"{target.text} is compacted, and a set has more than {MAX_KEYS:,} records"
     return ""

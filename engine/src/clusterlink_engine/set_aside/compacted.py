@@ -15,9 +15,10 @@ Both steps follow from the log alone, so any later attempt can complete them. Un
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import aclosing
 from hashlib import blake2b
+from math import inf
 from time import monotonic
 from typing import NamedTuple
 
@@ -41,6 +42,8 @@ _POLL_SECONDS = 0.1
 
 # An attempt holds the lock of its set, so it ends after so many races in a row.
 _MAX_ROUNDS = 20
+
+_KEY_BYTES = 16
 
 ByPartition = Mapping[int, Sequence[Record]]
 
@@ -71,6 +74,7 @@ class NewestValues:
         siblings = (each for each in sets.list() if each.topic_id == record_set.topic_id)
         firsts = {index: some[0][0] for index, some in record_set.loss.offsets.items()}
         self._replayed_before = spans.common(spans.union(*(each.spans for each in siblings)), spans.below(firsts))
+        self._partition_count = record_set.loss.census.partition_count if record_set.loss.census else inf
         self._position: int | None = 0
         self._last_lost: dict[bytes, int] = {}  # Old offset by key, until the topic has a newer record.
         self._timestamps: dict[bytes, int] = {}  # Of these records.
@@ -95,14 +99,18 @@ class NewestValues:
         starts = await target.site.topics.log_starts(target.topic)
         # The goal of an unfinished call stays, because busy producers would move it away for ever.
         self._goal = self._goal or await _decided_ends(target)
-        for index, cut in self._cuts.items():
-            if self._may_lack_tombstones or starts[index] > self.read_until.get(index, cut):
+        # With more partitions, producers write newer values of a key to another one.
+        has_grown = len(self._goal) > self._partition_count
+        lost_keys = _by_key(self._last_lost) if has_grown else {}
+        for index in self._goal if has_grown else self._cuts:
+            cut = self._set.cuts.get(index, 0)
+            if index in self._cuts and (self._may_lack_tombstones or starts[index] > self.read_until.get(index, cut)):
                 self._unsure.add(index)
             first = self.read_until.get(index, 0 if index in self._unsure else cut)
             end = self._goal[index]
             async with aclosing(records_in(target, index, (max(first, starts[index]), end), end)) as portions:
                 async for records, reached in portions:
-                    self._note_present(index, records)
+                    self._note_present(index, cut, records, lost_keys)
                     self.read_until[index] = reached
                     if reached < end and monotonic() > until:
                         return False
@@ -132,13 +140,17 @@ class NewestValues:
                 if record.offset >= self._last_lost.get(key, 0):
                     self._last_lost[key], self._timestamps[key] = record.offset, record.timestamp
 
-    def _note_present(self, index: int, records: Sequence[Record]) -> None:
+    def _note_present(
+        self, index: int, cut: int, records: Sequence[Record], lost_keys: Mapping[bytes, Sequence[bytes]]
+    ) -> None:
+        """Take records of the topic. They replace lost ones of their own partition, or else those in `lost_keys`."""
         for record in records:
             key = _digest(index, record.key or b"")
-            if record.offset >= self._cuts[index]:
+            if record.offset >= cut:
                 self._newer_records[index] += 1
-                if key in self._last_lost and not self._is_older(index, record, self._timestamps[key]):
-                    self._last_lost.pop(key, None)
+                for lost in lost_keys.get(key[:_KEY_BYTES], [key]):
+                    if lost in self._last_lost and not self._is_older(index, record, self._timestamps[lost]):
+                        del self._last_lost[lost]
             elif key in self._last_lost:
                 self._older_keys.add(key)
 
@@ -245,4 +257,12 @@ async def _decided_ends(target: TopicLog) -> dict[int, int]:
 
 def _digest(index: int, key: bytes) -> bytes:
     """Return what stands for a key of a partition. Keys can be large."""
-    return blake2b(key, digest_size=16, person=index.to_bytes(4)).digest()
+    return blake2b(key, digest_size=_KEY_BYTES).digest() + index.to_bytes(4)
+
+
+def _by_key(digests: Iterable[bytes]) -> dict[bytes, list[bytes]]:
+    """Group digests by their key, whatever their partition."""
+    groups: dict[bytes, list[bytes]] = {}
+    for digest in digests:
+        groups.setdefault(digest[:_KEY_BYTES], []).append(digest)
+    return groups
