@@ -22,9 +22,13 @@ from clusterlink_engine.model.former_source import uncopied
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.operations import Operation
 from clusterlink_engine.model.record_sets import AtFailover, Cause, RecordCount, RecordSet
+from clusterlink_engine.model.replays import MAX_KEYS
 from clusterlink_engine.model.spans import Spans
 from clusterlink_engine.model.states import MirrorError
 from clusterlink_engine.model.stored import Stored
+from clusterlink_engine.model.topic_settings import is_chained
+from clusterlink_engine.set_aside.appending import identity
+from clusterlink_engine.set_aside.encoding import as_written
 from clusterlink_engine.set_aside.reading import RecordCounter, TopicLog
 from clusterlink_engine.set_aside.sets import Occasion, RecordSets
 from clusterlink_engine.set_aside.topic import CANNOT_SET_ASIDE
@@ -143,9 +147,26 @@ class LastCopies:
 
     async def _fill(self, occasion: Occasion, wanted: Spans, room: float = inf) -> Spans:
         """Call `RecordSets.fill`. The test records of a drill get a set of their own."""
+        if wanted:
+            occasion = occasion._replace(own=occasion.own._replace(known=await self._of_earlier_copies(occasion)))
         of_drill = owed.test_records(occasion.mirror, occasion.log.topic.topic_id, wanted)
         tests = await self.sets.fill(occasion._replace(lost={}, is_of_drill=True), of_drill)
         return spans.union(tests, await self.sets.fill(occasion, spans.without(wanted, of_drill), room))
+
+    async def _of_earlier_copies(self, occasion: Occasion) -> frozenset[int]:
+        """Return `OwnWrites.known`. In a chain, the link further up can copy a former source again, with its tail."""
+        mirror, topic_id = occasion.mirror, occasion.log.topic.topic_id
+        if occasion.cause is not Cause.RESTORE or not is_chained(mirror.desired):
+            return frozenset()
+        of_stop = [each for each in self._sets_of(mirror) if each.loss.at == mirror.failed_over_at]
+        earlier = [each for each in of_stop if each.topic_id != topic_id and not (each.is_dropped or each.gone)]
+        known: set[int] = set()
+        for record_set in earlier:
+            position: int | None = 0
+            while position is not None and len(known) < MAX_KEYS:
+                page, position = await self.sets.read(record_set.name, position)
+                known.update(identity(index, as_written(record)) for index, record in page)
+        return frozenset(known)
 
     def _sets_of(self, mirror: MirrorTopic) -> list[RecordSet]:
         return [each for each in self._state.sets.values() if each.mirror_topic == mirror.name]

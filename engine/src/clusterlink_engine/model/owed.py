@@ -29,11 +29,13 @@ class OwnWrites(NamedTuple):
         producer_id: That of the link.
         copied: Offsets at which the source has the records of batches with that id.
         replayed: Old offsets of the records that replays have appended, and that their own sets offer again.
+        known: Identities of the records that were set aside from an earlier copy of the same topic.
     """
 
     producer_id: int
     copied: Spans
     replayed: Spans
+    known: frozenset[int] = frozenset()
 
 
 def in_tails(mirror: MirrorTopic, cause: Cause, found: Continuation, truncated: Collection[int]) -> tuple[Spans, Spans]:

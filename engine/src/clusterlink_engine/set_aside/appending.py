@@ -62,6 +62,12 @@ def _field(value: bytes | None) -> bytes:
     return signed_varint(-1) if value is None else signed_varint(len(value)) + value
 
 
+def identity(partition: int, record: Record) -> int:
+    """Return what stays the same for a record if its topic is copied again, or another engine replays it."""
+    old_offset = offset_in(record, OLD_OFFSET)
+    return hash((partition, record.offset if old_offset is None else old_offset, fingerprint(record)))
+
+
 def fingerprint(record: Record) -> int:
     """Return what tells a record from one that an application has derived from it. That may have the same headers."""
     return hash((record.key, record.value))

@@ -9,7 +9,7 @@ from clusterlink_engine.model.owed import OwnWrites
 from clusterlink_engine.model.record_sets import Census, RecordSet
 from clusterlink_engine.model.replays import is_of_connect
 from clusterlink_engine.model.spans import Span, Spans, contains
-from clusterlink_engine.set_aside.appending import OLD_OFFSET, offset_in
+from clusterlink_engine.set_aside.appending import OLD_OFFSET, identity, offset_in
 from clusterlink_engine.wire.protocol.primitives import signed_varint
 from clusterlink_engine.wire.records.batch import Batch
 from clusterlink_engine.wire.records.compression import ZSTD
@@ -80,12 +80,12 @@ class Packer:
         place = b"".join([*fixed, _text(_OFFSET)])
         timestamp = _text(_TIMESTAMP)
         lost = _LostOfBatch()
-        own_offsets = self._own_offsets(batch, partition)
+        own_offsets, known_offsets = self._own_offsets(batch, partition), self._known_offsets(batch, partition)
         for body in bodies_of(batch):
             if not wanted[0] <= body.offset < wanted[1] or body.payload.startswith(_FILLER):
                 continue
             if contains(self._lost, partition, body.offset):
-                if body.offset in own_offsets:
+                if body.offset in own_offsets or body.offset in known_offsets:
                     self._add_spare(partition, body.offset)
                 else:
                     self._in_spare_run.discard(partition)
@@ -110,6 +110,11 @@ class Packer:
             return ()
         old_offsets = ((record.offset, offset_in(record, OLD_OFFSET)) for record in records_of(batch))
         return {offset for offset, old in old_offsets if old is not None and contains(own.replayed, partition, old)}
+
+    def _known_offsets(self, batch: Batch, partition: int) -> Container[int]:
+        """Return the offsets of the records in a batch that another set has."""
+        known = self._own.known
+        return {record.offset for record in records_of(batch) if identity(partition, record) in known} if known else ()
 
     def _add_spare(self, partition: int, offset: int) -> None:
         """Note a spare record. A run goes across gaps, or a compacted topic would need a span for each record."""
