@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from clusterlink_proto import v1
-from tests.support import groups, produce, set_aside, topics
+from tests.support import cutover, groups, produce, set_aside, topics
 from tests.support.cutover import RECORDS, as_json, linked, logged_errors, offset_errors, wait_for_state
 from tests.support.produce import Record
 from tests.support.set_aside import in_topic
@@ -309,3 +309,33 @@ def test_a_write_to_a_paused_mirror_is_a_problem(old, new, engine, topic_name):
     wait_for(engine, 1)
     follow_the_advice(engine)
     assert written(old, topic_name) == Counter(["stray1"])
+
+
+@pytest.mark.nightly
+def test_topics_share_the_bound(old, start_engine, topic_name):
+    names = [f"{topic_name}-{number}" for number in range(4)]
+    engine = linked(old, start_engine(settings={"set_aside": {"max_bytes": 8_000_000}}), topic_name, names)
+    engine.run("failover", "link", "--yes")
+    engine.stop()
+    for name in names:
+        produce.write(old.bootstrap_servers, name, produce.random_bytes(1000, size=10_000))
+    engine.start()
+    wait_until(lambda: "set_aside.max_bytes" in engine.run("status", code=None).stdout, "the bound to be named")
+    assert 800 <= wait_until(lambda: waiting(engine), "the sets") < 1600
+
+
+@pytest.mark.nightly
+def test_replayed_records_do_not_count_against_the_bound(old, start_engine, topic_name):
+    name = topic_name
+    engine = linked(old, start_engine(settings={"set_aside": {"max_bytes": 100_000}}), name, [name])
+    engine.run("failover", "link", "--yes")
+    engine.stop()
+    producer = cutover.transactional(old, name)
+    producer.begin_transaction()
+    producer.produce(name, b"waits")
+    producer.commit_transaction(30)
+    produce.write(old.bootstrap_servers, name, produce.random_bytes(20, size=10_000))
+    engine.start()
+    wait_until(lambda: "Replayed 20 records" in engine.run("replay", "link", "--yes", code=None).stdout, "the replay")
+    write(old, name, "a1")
+    wait_for(engine, 1)

@@ -207,13 +207,14 @@ class LostTails:
         return secured != before
 
     async def _room(self, mirror: MirrorTopic) -> int:
-        """Return how many more bytes may be set aside for the link of a mirror topic, or raise _ObstacleError."""
+        """Return how many more bytes may be set aside of a mirror topic, or raise _ObstacleError. The busy ones share."""
+        return await self._room_of_link(mirror) // len(self._busy)
+
+    async def _room_of_link(self, mirror: MirrorTopic) -> int:
         sets = self._last_copies.sets
         if why := await sets.topic.obstacle():
             raise _ObstacleError(why)
-        waiting = sum(
-            each.tally.size for each in self._state.sets.values() if each.link == mirror.link and each.to_replay
-        )
+        waiting = sum(each.waiting_bytes for each in self._state.sets.values() if each.link == mirror.link)
         if waiting >= self._max_bytes:
             raise _ObstacleError(
                 f"{byte_size(waiting)} are waiting, and set_aside.max_bytes allows {byte_size(self._max_bytes)}. "

@@ -289,6 +289,13 @@ class RecordSet(Named):
         """Offsets of its lost records that were not replayed yet."""
         return {} if self.is_gone or self.is_dropped else spans.without(self.lost_offsets, self.loss.replayed)
 
+    @property
+    def waiting_bytes(self) -> int:
+        """Share of its size that the records take which no replay has passed."""
+        passed = self.loss.records + self.loss.doubtful + self.loss.outdated
+        left = max(self.tally.records - passed, 0) if self.to_replay else 0
+        return self.tally.size * left // max(self.tally.records, 1)
+
     def due(self, *, skips_transactions: bool) -> Spans:
         """Return the offsets that a replay of this kind still has to pass."""
         return spans.without(self.to_replay, self.loss.plain_replayed) if skips_transactions else self.to_replay
