@@ -7,6 +7,7 @@ import time
 
 from tests.operators.disasters import verdicts
 from tests.operators.disasters.applications import GROUPS, LAGGING, Applications
+from tests.operators.disasters.sites import EAST
 from tests.operators.disasters.user import User
 from tests.operators.play import lines_of
 from tests.operators.snapshot import LINK
@@ -176,8 +177,13 @@ class Play:
 
     @_step(r"write (\S+)(?: on (\w+))?")
     def _write(self, topic, site=None):
-        site = site or self._applications.site
-        if self._has(site, topic):
+        active = self._applications.site
+        site = site or active
+        # No engine reaches both ends of a chain, so what is written to the last mirror can only be saved.
+        is_far = (
+            active == EAST and self._sites.sources.get(site, EAST) != EAST and site not in self._applications.in_drill
+        )
+        if self._has(site, topic) and not is_far:
             self._applications.write(topic, site)
 
     @_step(r"read (\d+)")

@@ -81,6 +81,9 @@ class User:
             told += text
             if "failed unexpectedly" in text:
                 raise violation("the engine crashes", text)
+            if printed.was_interrupted and site in self.paused and f"link resume {LINK}" in text:
+                self.run(site, ["link", "resume", LINK])
+                continue
             if printed.was_interrupted and has_interrupted:
                 raise violation("a command does not end", f"{shlex.join(words)}: {text}")
             is_waiting = printed.was_interrupted or printed.code == _EXIT_WAITING
@@ -90,8 +93,6 @@ class User:
                 self._applications.stop()
             if printed.was_interrupted or "producer" in text:
                 self._applications.stop_producers()
-            if f"link resume {LINK}" in text:
-                self.run(site, ["link", "resume", LINK])
             if _LET_WORK.search(text):
                 self._applications.read(LAGGING)
             has_interrupted |= printed.was_interrupted

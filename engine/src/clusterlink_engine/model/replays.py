@@ -15,7 +15,7 @@ from clusterlink_engine.model.names import holds_schemas
 from clusterlink_engine.model.owed import placed
 from clusterlink_engine.model.record_sets import Census, RecordSet
 from clusterlink_engine.model.routes import other_side, source_side
-from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy
+from clusterlink_engine.model.topic_settings import CLEANUP_POLICY, has_policy, is_chained
 
 CANNOT_REPLAY = "CANNOT_REPLAY"
 
@@ -71,9 +71,11 @@ class ReplayTarget(NamedTuple):
         if mirror.phase is Phase.STOPPED:
             return cls(mirror.name, other_side(side), mirror.topic_id, partitions, mirror.desired)
         settings = _settings_of_source(mirror)
-        if mirror.paused or is_link_paused:  # A user may have raised a limit since the last sync.
+        is_paused = mirror.paused or is_link_paused
+        if is_paused:  # A user may have raised a limit since the last sync.
             settings = {name: value for name, value in settings.items() if name == CLEANUP_POLICY}
-        return cls(mirror.source_topic, side, mirror.source_topic_id, partitions, settings)
+        is_mirror = is_chained(mirror.desired) and not is_paused
+        return cls(mirror.source_topic, side, mirror.source_topic_id, partitions, settings, is_mirror)
 
     @property
     def is_compacted(self) -> bool:
