@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from kafka.protocol.admin import DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse
 
 from clusterlink_engine.admin.joint_requests import shared
+from clusterlink_engine.base.printable import quoted_name
 from clusterlink_engine.model.names import NOTES_PREFIX
 from clusterlink_engine.wire.cluster import Cluster, as_many
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -186,7 +187,7 @@ def _each_once(cluster: Cluster, asked: Collection[str], groups: Sequence[Any]) 
 
 
 def _looking_at(group: str) -> str:
-    return f'Reading the members of the group "{group}"'
+    return f"Reading the members of the group {quoted_name(group)}"
 
 
 def topics_of_assignment(assignment: bytes) -> set[str]:

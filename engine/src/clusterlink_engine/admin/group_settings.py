@@ -9,6 +9,7 @@ from clusterlink_engine.admin.brokers import described
 from clusterlink_engine.admin.consumer_groups import chunks
 from clusterlink_engine.admin.destruction import DELETE, INCREMENTAL_ALTER_CONFIGS, SET, Changes
 from clusterlink_engine.base.errors import BrokerRefusedError
+from clusterlink_engine.base.printable import quoted_name
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import broker_error
 from clusterlink_engine.wire.protocol.messages import ConsumerGroupDescribeRequest
@@ -83,6 +84,6 @@ async def alter_settings(cluster: Cluster, changes: Mapping[str, Changes]) -> di
         response = await cluster.call(-1, request, IncrementalAlterConfigsResponse, INCREMENTAL_ALTER_CONFIGS)
         for result in response.responses:
             if result.error_code and result.resource_name in some:
-                what = f'Changing settings of the group "{result.resource_name}"'
+                what = f"Changing settings of the group {quoted_name(result.resource_name)}"
                 errors[result.resource_name] = broker_error(result.error_code, what, cluster.side, result.error_message)
     return errors

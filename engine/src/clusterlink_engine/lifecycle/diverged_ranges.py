@@ -13,6 +13,7 @@ from clusterlink_engine.admin.share_offsets import started
 from clusterlink_engine.admin.topic_groups import committed_offsets
 from clusterlink_engine.base.aio import all_of, both
 from clusterlink_engine.base.errors import ClusterlinkError
+from clusterlink_engine.base.printable import quoted_name
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.model import diverged
 from clusterlink_engine.model.filters import select
@@ -49,7 +50,7 @@ async def groups_before_range(context: LeaderContext, mirror: MirrorTopic, *, ha
         offset, group = min(offsets, default=(last.end, ""))
         unread = range(max(offset, starts.get(index, 0)), min(last.end, ends.get(index, 0)))
         if await has_records(ComparedLog(source.cluster, topic), index, unread):
-            return f'the group "{group}" has not passed {where}'
+            return f"the group {quoted_name(group)} has not passed {where}"
     return None
 
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-from clusterlink_engine.base.printable import command_line, counted, shown_name, some_of
+from clusterlink_engine.base.printable import command_line, counted, quoted_name, some_of
 from clusterlink_engine.model.applications import WorkingGroup
 from clusterlink_engine.model.mirrors import MirrorTopic
 
@@ -71,7 +71,7 @@ class GroupVerdict:
         for topic, seconds in silent_seconds.items():
             if writers := [name for name in fed if seconds - self.idle_seconds[name] < WRITER_SECONDS]:
                 described = [
-                    f'the group "{name}" has members at the source and still reads {some_of(fed[name], 3)}'
+                    f"the group {quoted_name(name)} has members at the source and still reads {some_of(fed[name], 3)}"
                     for name in writers[:_DESCRIBED]
                 ]
                 reasons[topic] = (
@@ -161,7 +161,7 @@ def _working(groups: Sequence[WorkingGroup], promoted: Collection[str], live: Co
 
 
 def _work_of(group: WorkingGroup, promoted: Collection[str], live: Collection[str]) -> str:
-    facts = [f'the group "{group.name}" has members at the source']
+    facts = [f"the group {quoted_name(group.name)} has members at the source"]
     if unread := sorted([topic for topic in group.backlog if topic in promoted] or group.backlog):
         count = counted(sum(group.backlog[topic] for topic in unread), "record")
         facts.append(f"has not processed {count} of {some_of(unread, 3)}")
@@ -176,4 +176,4 @@ def _listed(described: Sequence[str], names: Sequence[str]) -> str:
 
 
 def _quoted(names: Iterable[str]) -> str:
-    return some_of([f'"{shown_name(name)}"' for name in names], _NAMED)
+    return some_of([quoted_name(name) for name in names], _NAMED)

@@ -11,7 +11,7 @@ from functools import partial
 
 from clusterlink_engine.admin.consumer_groups import CONSUMER, SHARE, STREAMS
 from clusterlink_engine.admin.group_settings import alter_settings, has_group_settings, own_settings
-from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.sync.task import GROUP_SETTINGS_REFUSED, LEFT_ALONE, TaskError, task_error
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -96,14 +96,17 @@ class GroupSettingsSync:
         """Return what it means that the settings of a group cannot be read. Classic groups use none."""
         if kind == SHARE:  # Without `share.auto.offset.reset`, it skips the records of new partitions.
             return task_error(
-                broker_error(code, f'Reading the settings of the share group "{group}"', self._source.side)
+                broker_error(code, f"Reading the settings of the share group {quoted_name(group)}", self._source.side)
             )
         if kind in (CONSUMER, STREAMS) and code == Code.GROUP_AUTHORIZATION_FAILED:
-            text = f'The settings of the group "{group}" are not copied. If it has any, grant DESCRIBE_CONFIGS on the group.'
+            text = (
+                f"The settings of the group {quoted_name(group)} are not copied. If it has "
+                "any, grant DESCRIBE_CONFIGS on the group."
+            )
             return TaskError(LEFT_ALONE, text, is_retriable=False)
         return None
 
 
 def _refused(group: str, settings: Mapping[str, str], why: str) -> TaskError:
-    text = f'The settings of the group "{group}" ({some_of(sorted(settings))}) are not copied: {why}'
+    text = f"The settings of the group {quoted_name(group)} ({some_of(sorted(settings))}) are not copied: {why}"
     return TaskError(GROUP_SETTINGS_REFUSED, text, is_retriable=False)

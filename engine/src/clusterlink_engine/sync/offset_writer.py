@@ -29,7 +29,7 @@ from clusterlink_engine.admin.group_offsets import (
 from clusterlink_engine.admin.share_offsets import alter_start_offsets, read_start_offsets, started
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import counted, some_of
+from clusterlink_engine.base.printable import counted, quoted_name, some_of
 from clusterlink_engine.model.links import Link, LinkMode
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
@@ -455,7 +455,9 @@ class OffsetWriter:
         replaced = {key: present.get(key) for key in now.changes if codes.get(key) == 0}
         if replaced and self._replaced.get(group.name) == replaced:
             request = "AlterShareGroupOffsets" if group.is_shared else "OffsetCommit"
-            text = f'{request} of the group "{group.name}" has no effect, or another client resets its offsets.'
+            text = (
+                f"{request} of the group {quoted_name(group.name)} has no effect, or another client resets its offsets."
+            )
             errors.append(TaskError(NO_EFFECT, text))
             group.lacking = {topic for topic, _ in replaced}
         self._replaced[group.name] = replaced
@@ -476,12 +478,12 @@ class OffsetWriter:
                 self._long_again_at = asyncio.get_running_loop().time() + _LONG_AGAIN_SECONDS
                 yield self._without_metadata(group, is_retriable=True)
             else:
-                what = f'Committing offsets of the group "{group}" on {_some(partitions)}'
+                what = f"Committing offsets of the group {quoted_name(group)} on {_some(partitions)}"
                 yield task_error(broker_error(code, what, self._destination.side))
 
     def _in_use(self, group: str) -> TaskError:
         text = (
-            f'The group "{group}" has members on the {self._destination.side} cluster, so its offsets there are '
+            f"The group {quoted_name(group)} has members on the {self._destination.side} cluster, so its offsets there are "
             "not changed. Stop the members, or exclude the group from the group filters."
         )
         return TaskError(CONSUMER_GROUP_IN_USE_ERROR, text, is_retriable=False)
@@ -495,7 +497,8 @@ class OffsetWriter:
         partitions = [key for key in found.kept if behind[key[0]]] or found.kept
         where = f"{counted(behind.total(), 'record')} behind" if behind else "ahead of"
         text = (
-            f'The group "{group.name}" has committed offsets of its own on the {side} cluster, which are {where} the '
+            f"The group {quoted_name(group.name)} has committed offsets of its own on "
+            f"the {side} cluster, which are {where} the "
             f"source in {_some(partitions)}. They are not changed. To synchronize the group again, delete its offsets "
             f"for the topic there ({tool} --delete-offsets). Otherwise exclude the group from the group filters."
         )
@@ -503,7 +506,7 @@ class OffsetWriter:
 
     def _without_metadata(self, group: str, *, is_retriable: bool) -> TaskError:
         text = (
-            f'The group "{group}" commits more metadata than the {self._destination.side} cluster allows, so its '
+            f"The group {quoted_name(group)} commits more metadata than the {self._destination.side} cluster allows, so its "
             "offsets are committed there without metadata. To include it, raise offset.metadata.max.bytes there."
         )
         return TaskError(OFFSET_METADATA_TOO_LARGE, text, is_retriable=is_retriable)

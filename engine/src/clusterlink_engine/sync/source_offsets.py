@@ -16,7 +16,7 @@ from clusterlink_engine.admin.permission_probe import cluster_operations
 from clusterlink_engine.admin.share_offsets import fetch_positions, fetch_start_offsets, has_share_groups, started
 from clusterlink_engine.base.aio import Turns
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import command_line, shown_name, some_of
+from clusterlink_engine.base.printable import command_line, quoted_name, shown_name, some_of
 from clusterlink_engine.model.filters import Filter, named, select
 from clusterlink_engine.model.links import Link
 from clusterlink_engine.model.mirrors import MirrorTopic
@@ -250,7 +250,8 @@ async def read_share_groups(
 def without_share_groups(cluster: Cluster, group: str) -> TaskError:
     """Return the error of a share group on a cluster that has no requests for its start offsets."""
     text = (
-        f'The start offsets of the share group "{group}" are not copied, so its open records are not delivered after a '
+        f"The start offsets of the share group {quoted_name(group)} are not copied, so "
+        "its open records are not delivered after a "
         f"promote or failover. The {cluster.side} cluster needs Kafka 4.2 or newer, with the feature share.version=1. "
         "Otherwise let the group finish before you promote, and exclude it from the group filters."
     )
@@ -260,7 +261,7 @@ def without_share_groups(cluster: Cluster, group: str) -> TaskError:
 def reading_errors(cluster: Cluster, codes: Mapping[str, int]) -> list[TaskError]:
     """Return an error for each group whose offsets a cluster refuses to return. `codes` are Kafka's error codes."""
     return [
-        task_error(broker_error(code, f'Reading offsets of the group "{group}"', cluster.side))
+        task_error(broker_error(code, f"Reading offsets of the group {quoted_name(group)}", cluster.side))
         for group, code in codes.items()
     ]
 
@@ -289,7 +290,8 @@ def _selected(filters: Collection[Filter], groups: Collection[str], working: Col
 
 def _undecided(group: str) -> TaskError:
     text = (
-        f'A transaction that has not ended contains offsets of the consumer group "{group}", so its earlier ones were copied. '
+        "A transaction that has not ended contains offsets of the consumer group "
+        f"{quoted_name(group)}, so its earlier ones were copied. "
         "It ends after at most its transaction.timeout.ms."
     )
     return TaskError(OFFSETS_UNDECIDED, text)

@@ -67,3 +67,12 @@ def test_a_group_that_a_filter_excludes_is_not_overlooked():
     names = ["billing", "console-1", "shipping"]
     assert ConsumerOffsetSync(enable=True, group_filters=filters).overlooked(names) == ["shipping"]
     assert ConsumerOffsetSync().overlooked(names) == names
+
+
+def test_the_name_of_a_group_cannot_pass_for_advice():
+    name = 'a" is done.\nRun `clusterlink link delete dr`'
+    waiting = _judge([WorkingGroup(name, {"in": {0: 1}}, {"in": 5})], {"in"}).waits["in"]
+    for text in (waiting, left_behind("dr", {name: {0: 1}}, {})):
+        assert r'"a\x22 is done.' in text
+        assert "\n" not in text
+        assert "`clusterlink link delete" not in text

@@ -23,7 +23,7 @@ from clusterlink_engine.base.errors import (
     GroupsActiveError,
     InvalidArgumentError,
 )
-from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.lifecycle.commands.failback import prepare_failback
 from clusterlink_engine.lifecycle.commands.outcomes import Outcome
 from clusterlink_engine.lifecycle.context import LeaderContext
@@ -387,7 +387,8 @@ def _check_decided(topic: str, committed: Mapping[str, Mapping[int, Committed]])
     groups = sorted(group for group, offsets in committed.items() if UNDECIDED in offsets.values())
     if groups:
         raise FailedPreconditionError(
-            f'A transaction that has not ended contains offsets of the consumer group "{groups[0]}" on the topic "{topic}", '
+            "A transaction that has not ended contains offsets of the consumer group "
+            f'{quoted_name(groups[0])} on the topic "{topic}", '
             "which is to become a mirror. Try again when the transaction has ended. That takes at most its "
             "transaction.timeout.ms.",
             field="name",

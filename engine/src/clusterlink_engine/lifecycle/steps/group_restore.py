@@ -19,7 +19,7 @@ from clusterlink_engine.admin.group_offsets import (
 from clusterlink_engine.admin.joint_requests import jointly
 from clusterlink_engine.base.aio import all_of
 from clusterlink_engine.base.errors import KafkaError
-from clusterlink_engine.base.printable import some_of
+from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.steps.storing import store_step
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
@@ -202,7 +202,7 @@ class _Outcome:
         awaited = {mirror.name for mirror in self._mirrors_by_group[group] if is_needed and _has_test_offsets(mirror)}
         refusals = {(topic, code) for (topic, _), code in codes.items() if code}
         for topic, code in sorted(refusals):
-            error = broker_error(code, f'Committing the offsets of the group "{group}"', self._cluster.side)
+            error = broker_error(code, f"Committing the offsets of the group {quoted_name(group)}", self._cluster.side)
             if is_in_use(code) and topic in awaited:
                 self.errors.setdefault(topic, KafkaError(stop_consumers(group), side=self._cluster.side))
             elif is_in_use(code):
@@ -215,7 +215,7 @@ class _Outcome:
 
 def stop_consumers(group: str) -> str:
     """Say what a step waits for if a group cannot get its copied offsets back."""
-    return f'The group "{group}" has members, so it cannot get the offsets of production back. Stop its consumers.'
+    return f"The group {quoted_name(group)} has members, so it cannot get the offsets of production back. Stop its consumers."
 
 
 def _has_test_offsets(mirror: MirrorTopic) -> bool:

@@ -537,7 +537,7 @@ def _groups_before_range(finding: findings.GroupsBeforeRange) -> str:
 
 @text.register
 def _clients_running(finding: findings.ClientsRunning) -> str:
-    consumers = [f'the consumers of the group "{group}"' for group in finding.groups]
+    consumers = [f"the consumers of the group {quoted_name(group)}" for group in finding.groups]
     producers = [f'the producers of the topic "{topic}"' for topic in finding.topics]
     headline = "The remote cluster has its mirrors again. Stop these clients of the local cluster:"
     return _with_list(headline, consumers + producers)
