@@ -1,5 +1,6 @@
 """Creating, changing, importing, replacing and destroying links and mirror topics, and drift."""
 
+import json
 import re
 from pathlib import Path
 
@@ -131,7 +132,16 @@ def test_consumer_offset_sync_is_changed_in_place(terraform: Terraform, engine: 
     assert made is not None
     assert (made.consumer_offset_sync.enable, len(made.consumer_offset_sync.group_filters)) == (True, 0)
     terraform.step(link(engine, "consumer_offset_sync = { enable = false }"), {LINK: "update"})
-    terraform.step(link(engine), {})  # Like a link from the time when that was the default.
+    terraform.step(link(engine), {LINK: "update"})
+    assert terraform.state[LINK]["consumer_offset_sync"]["enable"] is True
+
+    # A provider from the time when false was the default has not noted whether the configuration sets it.
+    terraform.step(link(engine, "consumer_offset_sync = { enable = false }"), {LINK: "update"})
+    file = terraform.directory / "terraform.tfstate"
+    state = json.loads(file.read_text())
+    del state["resources"][0]["instances"][0]["private"]
+    file.write_text(json.dumps(state))
+    terraform.step(link(engine), {})
 
 
 def test_acls_and_automatic_mirror_topics_are_changed_in_place(

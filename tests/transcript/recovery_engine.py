@@ -285,7 +285,7 @@ class _Steps:
         cluster = self._flow(mirror).destination.cluster
         source, _ = topics_of(self._world, mirror)
         topic = await cluster.ask(mirror.name) or cluster.create(mirror.name, source.settings)
-        desired = {"cleanup.policy": source.settings["cleanup.policy"]}
+        desired = {"cleanup.policy": source.settings["cleanup.policy"], "message.timestamp.type": "CreateTime"}
         created = {"topic_id": topic.topic_id, "replication_factor": 1, "first_offsets": {}, "desired": desired}
         return partial(transitions.created, **created, seed=None)
 
@@ -295,7 +295,10 @@ class _Steps:
         source, own = topics_of(self._world, mirror)
         if mirror.replacement.fills_source:
             source.log += [None] * (len(own.log) - len(source.log))
-        return partial(transitions.prepared, desired={"cleanup.policy": source.settings["cleanup.policy"]})
+        return partial(
+            transitions.prepared,
+            desired={"cleanup.policy": source.settings["cleanup.policy"], "message.timestamp.type": "CreateTime"},
+        )
 
     async def _catch_up(self, mirror):
         source = await self._flow(mirror).source.cluster.ask(mirror.source_topic)

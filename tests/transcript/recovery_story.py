@@ -200,7 +200,7 @@ class World:
     def do_topics(self, *names):
         """Create mirror topics whose sources have 10 records. A name can end with `:compacted`."""
         for name, _, trait in (each.partition(":") for each in names):
-            settings = {"cleanup.policy": "compact" if trait else "delete"}
+            settings = {"cleanup.policy": "compact" if trait else "delete", "message.timestamp.type": "CreateTime"}
             source = self.clusters[Side.REMOTE].create(name, settings)
             own = self.clusters[Side.LOCAL].create(self._link.topic_prefix + name, settings)
             ids = {"source_topic": name, "source_topic_id": source.topic_id, "topic_id": own.topic_id}

@@ -19,6 +19,7 @@ _LOOK_SECONDS = 0.25
 _MAX_PASTES = 15
 _MAX_ATTEMPTS = 6
 
+_END_OF_FILTERS = f"clusterlink link update {LINK} --config auto.create.mirror.topics.enable=false"
 _ONLY_READING = ("list", "describe", "check", "verify", "readiness", "status", "events")
 _CUTOVERS = ("mirror promote", "mirror reverse-and-start")
 _MOVES = ("failover", "mirror failover", "failback", *_CUTOVERS)
@@ -41,6 +42,7 @@ class User:
         self._sites, self._applications, self._say, self._max_wait = sites, applications, say, max_wait
         self.paused = set()
         self.kill_after = None
+        self._promoted = set()
 
     def run(self, site, words):
         """Run a command, stop and move applications as it says, and return whether it has succeeded.
@@ -116,6 +118,8 @@ class User:
             self._applications.in_drill.add(site)
         elif getattr(options, "undo", False):
             self._applications.in_drill.discard(site)
+        elif name == "mirror promote":
+            self._promoted.add(site)
         elif name == "link pause":
             self.paused.add(site)
         elif name == "link resume":
@@ -129,6 +133,9 @@ class User:
             for site, (_, status) in found.items()
             for command, seconds in _advice(status).items()
         }
+        for site in self._promoted:  # "If they need no copy, exclude them in the filters."
+            if any(problem["code"] == "TOPICS_NOT_COPIED" for problem in found[site][1].get("problems", ())):
+                advised[site, _END_OF_FILTERS] = _READING_SECONDS
         return not any(code for code, _ in found.values()), advised
 
     def sees_outage(self, site):

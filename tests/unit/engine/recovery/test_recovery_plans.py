@@ -130,7 +130,7 @@ def test_an_adoption_whose_dry_run_has_not_ended_is_not_confirmed():
     assert adoptions.preview(results, None, 1).confirmation.topics == {checksum("shown", Direction.REMOTE_TO_LOCAL)}
 
 
-_DAY, _WEEK = ({"retention.ms": str(days * 86_400_000)} for days in (1, 7))
+_DAY, _WEEK = ({"retention.ms": str(days * 86_400_000), "message.timestamp.type": "CreateTime"} for days in (1, 7))
 
 
 @pytest.mark.parametrize(
@@ -138,6 +138,7 @@ _DAY, _WEEK = ({"retention.ms": str(days * 86_400_000)} for days in (1, 7))
     [
         ({"desired": _WEEK}, True),
         ({"desired": _DAY}, False),
+        ({"desired": {"retention.ms": _WEEK["retention.ms"]}}, False),  # Its source is a mirror.
         ({"remote_config": _DAY}, False),
         ({"desired": _DAY, "retention_ms": 86_400_000, "remote_config": _WEEK}, True),
         ({"desired": _DAY, "paused": True}, True),

@@ -171,10 +171,9 @@ def tasks_succeed(facts: LinkStatus) -> Iterator[Finding]:
 
 @rule(LinkStatus, "TOPICS_NOT_COPIED")
 def selected_topics_are_copied(facts: LinkStatus) -> Iterator[Finding]:
-    """Check that each topic that the filters select is being copied, unless it was detached, or all were promoted."""
-    is_migrated = all(topic.mirror.stop is Verb.PROMOTE for topic in facts.link.topics)
+    """Check that each topic that the filters select is being copied, unless a user has detached it."""
     kinds = (
-        (() if is_migrated else facts.link.resting, "Paused or stopped"),
+        (facts.link.resting, "Paused or stopped"),
         (facts.link.chained, "Left out, because they are mirror topics on the remote cluster"),
     )
     if texts := [f"{why}: {some_of(names)}." for names, why in kinds if names]:
