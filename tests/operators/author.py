@@ -186,6 +186,9 @@ class Author:
         yield from self._new_topic("shop", self._wanted("topic"), REMOTE)
         words = " ".join(dict.fromkeys(words))
         line = f"clusterlink link create {LINK} {' '.join([*self._flags('link create', goal, words), words])}"
+        names_groups = "--include-groups" in line or "group.filters" in line
+        if self._scene.has_login and not self._scene.prefix and not names_groups:
+            line += " --include-groups 'app-*'"  # The link has no permission on the other team's group.
         if not self._scene.prefix and self._random.random() < _WRONG_ADDRESS:
             yield line.replace("$REMOTE ", "$LOCAL ").replace("--remote-cluster $REMOTE_ID", "")
         yield f"clusterlink link update {LINK} --remote-bootstrap-server $REMOTE" if self._snapshot.link else line

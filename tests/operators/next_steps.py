@@ -93,6 +93,8 @@ def _paste(play, command):
         play.stage.grant_optional_rights()
     play.transcript.append(f"# next step: {command}")
     printed = play.stage.run(words, play.max_wait)
+    if printed.was_interrupted and "for another write to" in printed.stderr:  # It has said for how long it waits.
+        printed = play.stage.run(words, 2 * play.max_wait)
     play.say(printed.stderr + printed.stdout)
     if printed.code:
         raise Violation(8, "a next step is refused", f"{command}: {printed.stderr}{printed.stdout}")
