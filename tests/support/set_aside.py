@@ -41,9 +41,22 @@ def in_topic(cluster, name):
     return {Found(index, offset, key, value, headers, at) for index, offset, (key, value, headers, _, at) in found}
 
 
+def _of_sets(cluster, topic):
+    """Return the contents of the topic of the sets. The engine may delete a withdrawn set while it is read."""
+    servers = cluster.bootstrap_servers
+    while topics.exists(servers, topic):
+        starts = topics.log_starts(servers, topic)
+        try:
+            return list(_contents(cluster, topic))
+        except AssertionError:
+            if topics.log_starts(servers, topic) == starts:
+                raise
+    return []
+
+
 def with_places(cluster, topic):
     """Yield each record of the topic of the sets, after the engine's headers by their short names."""
-    for _, _, (key, value, headers, _, _) in _contents(cluster, topic):
+    for _, _, (key, value, headers, _, _) in _of_sets(cluster, topic):
         first = max(at for at, (name, _) in enumerate(headers) if name == "clusterlink.set")
         place = {name.removeprefix("clusterlink."): text.decode() for name, text in headers[first:]}
         assert place.keys() >= set(_OWN)

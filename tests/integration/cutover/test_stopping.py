@@ -170,7 +170,8 @@ def test_a_failover_takes_what_is_there(
     elif before == "PROMOTING":
         engine.links.PauseLink(v1.PauseLinkRequest(name="link"), timeout=60)
         engine.promote(topic_name)
-        wait_until(lambda: engine.mirror(topic_name).state_detail == "the link is paused", "the promote to wait")
+        paused = "the link is paused. Run `clusterlink link resume link`"
+        wait_until(lambda: engine.mirror(topic_name).state_detail == paused, "the promote to wait")
     asked = engine.failover(topic_name, validate_only=True)
     assert asked.stop != v1.MIRROR_TOPIC_STOP_FAILOVER
     assert engine.failover(topic_name).stop == v1.MIRROR_TOPIC_STOP_FAILOVER
