@@ -221,3 +221,14 @@ def test_the_end_of_a_chain_fails_back_only_after_the_middle_has_failed_over(
     middle.run("replay", "link", "--yes")
     values = [value for _, value in reading.keys_and_values(source_cluster.bootstrap_servers, topic_name)]
     assert values[-2:] == [b"new", b"late"]
+
+
+def test_a_user_chooses_the_silence_of_a_failback(source_cluster, destination_cluster, start_engine, topic_name):
+    engine = _failed_over(source_cluster, start_engine(), topic_name)
+    _write(destination_cluster, topic_name, 0, b"last")
+    patient = ("failback", "link", "--yes", "--quiet-for", "1h", "--timeout", "5s")
+    wait_until(lambda: "for another write to" in _words(engine.run(*patient, code=3)), "the chosen wait")
+    assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_LOCAL_TO_REMOTE
+    engine.run("failback", "link", "--yes", "--quiet-for", "2s")
+    assert engine.mirror(topic_name).direction == v1.MIRROR_DIRECTION_REMOTE_TO_LOCAL
+    assert set_aside.in_topic(source_cluster, topic_name) == set_aside.in_topic(destination_cluster, topic_name)

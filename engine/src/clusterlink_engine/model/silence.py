@@ -26,11 +26,16 @@ class WriteTimes(NamedTuple):
 
 
 class Rhythm(NamedTuple):
-    """Time of the last write to a topic, and the longest pause between two recent ones. Both are 0 without a write."""
+    """Time of the last write to a topic, and the longest pause between two recent ones. Both are 0 without a write.
+
+    Attributes:
+        quiet_ms: Silence that a user has chosen instead, or 0.
+    """
 
     topic: str = ""
     last_write_at: int = 0
     longest_pause_ms: int = 0
+    quiet_ms: int = 0
 
     @classmethod
     def of(cls, topic: str, partitions: Collection[WriteTimes], since: int, now: int) -> "Rhythm":
@@ -44,4 +49,4 @@ class Rhythm(NamedTuple):
     @property
     def stopped_at(self) -> int:
         """Time from which its producers count as stopped, unless they write again."""
-        return self.last_write_at + min(2 * self.longest_pause_ms, MAX_SILENCE_MS)
+        return self.last_write_at + (self.quiet_ms or min(2 * self.longest_pause_ms, MAX_SILENCE_MS))

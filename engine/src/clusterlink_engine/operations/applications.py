@@ -21,8 +21,9 @@ _MIN_BYTES, _MAX_BYTES = 4 * 1024, 1024 * 1024
 class Applications:
     """Source of these facts for one failback. All methods raise KafkaError if a cluster does not respond."""
 
-    def __init__(self, services: LeaderServices) -> None:
+    def __init__(self, services: LeaderServices, quiet_ms: int) -> None:
         self._services = services
+        self._quiet_ms = quiet_ms
         self._local_worker = services.previews.context.local_worker
         self._rhythms: dict[str, tuple[Mapping[int, int], Rhythm]] = {}  # By topic id, with the log ends.
 
@@ -59,10 +60,10 @@ class Applications:
         if ends != known_ends:
             now = now_ms()
             # The outage itself is not a pause of a producer.
-            since = max(mirror.failed_over_at or mirror.origin.left_at, now - HISTORY_MS)
+            since = max(mirror.failed_over_at or mirror.origin.left_at, now - max(HISTORY_MS, self._quiet_ms))
             offsets = {index: range(starts[index], end) for index, end in ends.items()}
             times = await write_times(site.cluster, topic, offsets, since, max_bytes)
-            rhythm = Rhythm.of(mirror.name, times, since, now)
+            rhythm = Rhythm.of(mirror.name, times, since, now)._replace(quiet_ms=self._quiet_ms)
             self._rhythms[topic.topic_id] = ends, rhythm
         return rhythm
 

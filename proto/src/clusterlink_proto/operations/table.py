@@ -174,7 +174,7 @@ _ROWS = (
         "back. Records that only the remote cluster has are set aside. It stops while clients without a gateway run, and "
         "names them.",
         is_for_link=True,
-        options=(*_IN_PLACE, o.UNATTENDED, o.ACCEPT_RISKS, o.IGNORE_TRANSACTIONS, o.IGNORE_GROUPS),
+        options=(*_IN_PLACE, o.UNATTENDED, o.ACCEPT_RISKS, o.IGNORE_TRANSACTIONS, o.IGNORE_GROUPS, o.QUIET_FOR),
         differences="recopy",
         destroys="former source topics that differ",
         is_final=True,

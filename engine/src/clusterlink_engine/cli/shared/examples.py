@@ -101,7 +101,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "failback": (
         "clusterlink failback dr --dry-run",
         "clusterlink failback dr --differences keep",
-        "clusterlink failback dr --differences keep",
+        "clusterlink failback dr --quiet-for 30s",
     ),
     "replay": (
         "clusterlink replay dr",

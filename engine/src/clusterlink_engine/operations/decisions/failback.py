@@ -345,8 +345,13 @@ def switch_over(failback: Failback, step: SwitchOver, check: RouteCheck) -> Oper
 
 def reverse_of(failback: Failback) -> Operation:
     """Return the step that makes the remote cluster the source of all remaining topics, at one moment."""
+    request = failback.request
     names = names_of(failback.scope.away)
-    return failback.request.step(Verb.REVERSE_AND_START, names, direction=Direction.REMOTE_TO_LOCAL, is_together=True)
+    # The failback itself waits for a chosen silence. The shortest one keeps the step from waiting again, or from measuring.
+    options = request.options.model_copy(update={"quiet_ms": min(request.options.quiet_ms, 1)})
+    return request.step(
+        Verb.REVERSE_AND_START, names, direction=Direction.REMOTE_TO_LOCAL, is_together=True, options=options
+    )
 
 
 def reverse(failback: Failback, step: Operation, facts: ReverseFacts, slowest: Rhythm) -> OperationPlan:

@@ -32,7 +32,7 @@ class FailbackPlanner:
         self._request = request
         self._only_reports = only_reports
         self._gather = Gatherer(services, request)
-        self._applications = Applications(services)
+        self._applications = Applications(services, request.options.quiet_ms)
         self._restored: set[str] = set()
         self._restored_at = 0  # Time at which all its restores were complete.
 

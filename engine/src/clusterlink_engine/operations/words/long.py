@@ -472,9 +472,11 @@ def _unconfirmed_topics(finding: findings.UnconfirmedTopics) -> str:
 def _awaiting_silence(finding: findings.AwaitingSilence) -> str:
     rhythm = finding.rhythm
     until = clock(rhythm.stopped_at, rhythm.stopped_at, with_seconds=True)
+    waiting = f"waiting until {until} for another write to {rhythm.topic} on {_cluster(finding.side)}"
+    if rhythm.quiet_ms:
+        return waiting
     return (
-        f"waiting until {until} for another write to {rhythm.topic} on {_cluster(finding.side)}, which has had pauses of "
-        f"{duration(rhythm.longest_pause_ms / 1000)}"
+        f"{waiting}, which has had pauses of {duration(rhythm.longest_pause_ms / 1000)}. --quiet-for sets another time"
     )
 
 

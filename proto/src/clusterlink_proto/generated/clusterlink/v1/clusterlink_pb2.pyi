@@ -6501,6 +6501,7 @@ class Failback(google.protobuf.message.Message):
     DISCARD_FIELD_NUMBER: builtins.int
     DIFFERENCES_FIELD_NUMBER: builtins.int
     IGNORE_GROUPS_FIELD_NUMBER: builtins.int
+    QUIET_FOR_MS_FIELD_NUMBER: builtins.int
     link: builtins.str
     ignore_transactions: builtins.bool
     """As in ChangeMirrorTopicsRequest."""
@@ -6511,6 +6512,10 @@ class Failback(google.protobuf.message.Message):
     differences: builtins.str
     ignore_groups: builtins.bool
     """As in StopOptions."""
+    quiet_for_ms: builtins.int
+    """Time in milliseconds without a write after which producers count as stopped. At most one day. With 0, it is twice
+    their longest pause.
+    """
     def __init__(
         self,
         *,
@@ -6520,8 +6525,9 @@ class Failback(google.protobuf.message.Message):
         discard: builtins.bool = ...,
         differences: builtins.str = ...,
         ignore_groups: builtins.bool = ...,
+        quiet_for_ms: builtins.int = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_groups", b"ignore_groups", "ignore_transactions", b"ignore_transactions", "link", b"link"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["accept_risks", b"accept_risks", "differences", b"differences", "discard", b"discard", "ignore_groups", b"ignore_groups", "ignore_transactions", b"ignore_transactions", "link", b"link", "quiet_for_ms", b"quiet_for_ms"]) -> None: ...
 
 global___Failback = Failback
 
