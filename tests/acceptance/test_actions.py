@@ -137,7 +137,7 @@ def test_a_declared_drill_and_a_replay(terraform: Terraform, client: EngineClien
     produce.write(engine.remote_bootstrap, "trades", produce.varied(3, 1))
     wait_until(lambda: not invoke(terraform, "failback", check=False).code, "the producer to count as stopped")
     replayed = invoke(terraform, "replay").output
-    assert '3 records are appended to "trades"' in replayed
+    assert r"3 records are appended to \"trades\"" in replayed
     assert "1 of 1 mirror topic replayed" in replayed
 
 
@@ -157,7 +157,7 @@ def test_a_promote_with_a_block_and_a_restore_that_sets_aside(
     assert "2 of 2 mirror topics unblocked" in invoke(terraform, "unblock_producers").output
     produce.write(engine.remote_bootstrap, "orders", [produce.Record(b"key", b"late" * 100)])
     assert "has 1 record that only the remote cluster has" in invoke(terraform, "truncate_and_restore").output
-    assert '1 record is appended to "orders"' in invoke(terraform, "replay").output
+    assert r"1 record is appended to \"orders\"" in invoke(terraform, "replay").output
     assert reading.keys_and_values(engine.local_bootstrap, "orders")[-1][-1] == b"late" * 100
     assert (states(client), directions(client)) == ({"ACTIVE"}, {"LOCAL_TO_REMOTE"})
     assert "Restore has nothing to do" in invoke(terraform, "truncate_and_restore").output

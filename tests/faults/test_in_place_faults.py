@@ -139,7 +139,7 @@ def test_a_log_above_32_bits_continues_in_each_use(source_cluster, destination_c
     _write(new, name, 2, seed=5)
     _commit(new, group, name, parted + 2)
     engine.run("failback", "link", "--yes", _KEEP)
-    assert (check(6), _offset(old, group, name)) == ([(0, parted, parted + 9)], parted + 9)
+    assert (check(6), _offset(old, group, name)) == ([(0, parted, parted + 9)], parted)
 
     stray = _end(new, name)
     _write(new, name, 1, seed=7)
@@ -158,7 +158,7 @@ def _before_failback(engine, old, new, name):
     _write(new, name, 5, seed=2)
     _commit(old, name, name, RECORDS + 40)
     _commit(new, name, name, RECORDS + 5)
-    return ["failback", "link", "--yes", _KEEP], [(0, RECORDS, RECORDS + 30)], RECORDS + 30
+    return ["failback", "link", "--yes", _KEEP], [(0, RECORDS, RECORDS + 30)], RECORDS
 
 
 def _before_undo(engine, old, new, name):
@@ -257,9 +257,10 @@ def test_a_route_moves_no_group_into_or_before_a_kept_tail(
         assert f'the group "{group}" has not passed' in engine.run(*failback, "--timeout", "20", code=3).stdout
         _commit(new, group, name, RECORDS + 5)
         engine.run(*failback)
-        assert _offset(old, group, name) == RECORDS + 30
+        assert _offset(old, group, name) == RECORDS  # It has read none of the tail.
         _write(old, name, 10, seed=3)
         assert assert_differ_as_stored(engine, old, new, name) == [(0, RECORDS, RECORDS + 30)]
+        _commit(old, group, name, RECORDS + 30)
         wait_until(lambda: _offset(new, group, name) == RECORDS + 30, "the offset sync to go on")
 
         for offset in (RECORDS - 10, RECORDS, RECORDS + 29):
@@ -400,4 +401,4 @@ def test_a_mirror_that_is_ahead_of_its_source_is_reversed(
     _write(new, name, 10, seed=3)
     assert assert_differ_as_stored(engine, new, old, name) == [(0, RECORDS, RECORDS + 3)] * (choice == _KEEP)
     assert reading.visible(old.bootstrap_servers, name)[: len(before)] == before
-    assert _offset(new, group, name) == RECORDS + 8
+    assert _offset(new, group, name) == (RECORDS if choice == _KEEP else RECORDS + 8)

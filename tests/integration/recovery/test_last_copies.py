@@ -137,7 +137,11 @@ def test_after_a_drill_every_record_has_a_second_copy(old, new, engine, topic_na
         engine.run("set-aside", "save", "link", str(tmp_path))
         assert set(saved(tmp_path / f"{name}~remote.jsonl")) <= in_topic(old, name)
     else:
-        assert set_aside.aside(engine, new, name) == (set() if choice == "--discard" else before)
+        # The undo has withdrawn a set with production's records, but Kafka may still have them.
+        staying = {each["id"] for each in sets_of(engine)}
+        found = set_aside.with_places(new, set_aside.topic_of(engine))
+        kept = {record for place, record in found if place["set"] in staying}
+        assert kept == (set() if choice == "--discard" else before)
 
 
 def test_a_rebuild_keeps_the_records_of_a_source_that_was_created_again(old, new, engine, topic_name):

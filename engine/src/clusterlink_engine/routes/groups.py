@@ -24,7 +24,7 @@ from clusterlink_engine.base.errors import FailedPreconditionError, KafkaError, 
 from clusterlink_engine.base.printable import quoted_name, some_of
 from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.routes import GroupHandover, Placeholder
-from clusterlink_engine.sync.group_offsets import past_ranges
+from clusterlink_engine.sync.group_offsets import at_range_starts
 from clusterlink_engine.wire.cluster import Cluster
 from clusterlink_engine.wire.connection import CLIENT_ID
 from clusterlink_engine.wire.error_codes import Code, broker_error
@@ -249,7 +249,7 @@ async def copy_offsets(
     )
     changes: dict[str, Offsets] = {}
     for name, found in here.results.items():
-        offsets, before = past_ranges(found, topics), there.results.get(name, {})
+        offsets, before = at_range_starts(found, topics), there.results.get(name, {})
         kept = set() if stable else _behind(offsets, before)
         if changed := {key: offset for key, offset in offsets.items() if offset != before.get(key) and key not in kept}:
             changes[name] = changed

@@ -93,7 +93,7 @@ def nearest(committed: Committed, log: LogRange) -> Committed:
     return committed if offset == committed.offset else Committed(offset, "")
 
 
-def past_ranges(offsets: Offsets, mirrors: Mapping[str, MirrorTopic]) -> Offsets:
+def at_range_starts(offsets: Offsets, mirrors: Mapping[str, MirrorTopic]) -> Offsets:
     """Return the offsets of a group, with those in diverged ranges moved to their starts."""
     found = dict(offsets)
     for (topic, index), committed in offsets.items():

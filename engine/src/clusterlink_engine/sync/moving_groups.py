@@ -17,7 +17,7 @@ from clusterlink_engine.model.mirrors import MirrorTopic
 from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.model.two_sites import ABSENT, Agreement, Decision, MirrorLog, Receipt, Site, Verdict
 from clusterlink_engine.sync import moving_reports, site_notes
-from clusterlink_engine.sync.group_offsets import LogRange, known_commits, mark_of, nearest, past_ranges
+from clusterlink_engine.sync.group_offsets import LogRange, at_range_starts, known_commits, mark_of, nearest
 from clusterlink_engine.sync.offset_ages import OffsetAges
 from clusterlink_engine.sync.offset_writer import Mirrors, OffsetWriter
 from clusterlink_engine.sync.site_notes import MirrorNote
@@ -363,7 +363,7 @@ def _mirror_log(
     """Describe a partition of a mirror for a group that has the offset `source` at the other site."""
     start, end = log
     key = mirror.name, index
-    copy = nearest(past_ranges({key: source}, {mirror.name: mirror})[key], log).offset if source else ABSENT
+    copy = nearest(at_range_starts({key: source}, {mirror.name: mirror})[key], log).offset if source else ABSENT
     ranges = [(each.first, each.end) for each in mirror.diverged.get(index, ())]
     return MirrorLog(end, copy, ranges, head=(source_start, start))
 

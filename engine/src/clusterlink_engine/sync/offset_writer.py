@@ -36,8 +36,8 @@ from clusterlink_engine.model.synced import SyncedGroup
 from clusterlink_engine.sync.group_offsets import (
     LogRange,
     PlannedCommits,
+    at_range_starts,
     known_commits,
-    past_ranges,
     plan,
     with_changes,
     with_restored,
@@ -321,7 +321,7 @@ class OffsetWriter:
         for name in sorted(present, key=lambda name: (name not in snapshot.working, name)):
             await turns.share()
             offsets = present[name]
-            theirs = self._acceptable(name, past_ranges(wanted[name], mirrors), errors)
+            theirs = self._acceptable(name, at_range_starts(wanted[name], mirrors), errors)
             source, there = by_topic(theirs), by_topic(offsets)
             at_rest = listed.get(name)
             records = {

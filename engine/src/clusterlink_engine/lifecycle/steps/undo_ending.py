@@ -18,7 +18,7 @@ from clusterlink_engine.lifecycle.steps.storing import store_steps
 from clusterlink_engine.model.filters import remote_prefixes
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase, Replacement
 from clusterlink_engine.runtime.flow import ReplicationFlow
-from clusterlink_engine.sync.group_offsets import last_copied, mark_of, nearest, past_ranges
+from clusterlink_engine.sync.group_offsets import at_range_starts, last_copied, mark_of, nearest
 from clusterlink_engine.sync.source_offsets import SourceOffsets
 from clusterlink_engine.sync.task import AUTHORIZATION_ERROR
 
@@ -118,7 +118,7 @@ class UndoEnding:
         own = {key: value for key, value in offsets.items() if key[0] == mirror.name}
         return {
             index: nearest(value, (status.log_start, max(status.log_end, status.source_high_watermark))).offset
-            for (_, index), value in past_ranges(own, {mirror.name: mirror}).items()
+            for (_, index), value in at_range_starts(own, {mirror.name: mirror}).items()
             if index not in failures and (status := statuses.get(index)) is not None
         }
 

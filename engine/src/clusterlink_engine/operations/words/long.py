@@ -606,7 +606,7 @@ def _records_to_replay(finding: findings.RecordsToReplay) -> str:
     if finding.target.is_compacted:
         sentence += " It is compacted, so it gets only the last record of each key that has no newer one."
     return (
-        f"{sentence} They also stay at their old offsets, which its groups have skipped."
+        f"{sentence} They also stay at their old offsets, so a group may get them twice."
         if finding.are_kept
         else sentence
     )
