@@ -19,5 +19,6 @@ def browser(_browser: Browser) -> Iterator[Browser]:
     """Provide a browser. The console must have caused no error, such as a violation of its security policy."""
     _browser.errors()
     yield _browser
-    assert _browser.errors() == []
-    _browser.open("about:blank")
+    errors = _browser.errors()
+    _browser.open("about:blank")  # An open page would go on calling its engine, and fail the next test.
+    assert errors == []

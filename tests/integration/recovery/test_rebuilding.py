@@ -7,6 +7,7 @@ import pytest
 
 from clusterlink_engine.devkit.kafka import KafkaCluster
 from tests.support import produce, topics
+from tests.support.cutover import as_json
 from tests.support.engine import EngineProcess
 from tests.support.equality import assert_becomes_equal
 from tests.support.points import around, in_part
@@ -101,6 +102,8 @@ def test_the_engine_dies_meanwhile(
     """What was stored goes on by itself; what was not has changed nothing."""
     engine, topic = failed
     before = engine.mirror(topic).topic_id
+    # The engine does that by itself, and its steps would count as those of the rebuild.
+    wait_until(lambda: as_json(engine, "set-aside", "list").get("sets"), "the foreign record to be set aside")
     engine.crash_at(point)
     with pytest.raises(grpc.RpcError):
         engine.rebuild(topic)

@@ -1,5 +1,6 @@
 """A group that moves between two active sites, each of which mirrors the other's `orders`."""
 
+import json
 import time
 from collections import Counter
 from contextlib import ExitStack, closing
@@ -221,4 +222,6 @@ def test_a_reset_of_many_groups_stays_when_their_consumers_start(
 
 def _has_agreements(cluster, engine):
     latest = {record.key: record.value for record in sorted(in_topic(cluster, engine.state_topic))}
-    return any(b"agreements" in (value or b"") for value in latest.values())
+    return any(
+        json.loads(value)["value"]["agreements"] for key, value in latest.items() if value and key.startswith(b"group/")
+    )
