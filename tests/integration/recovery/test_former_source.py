@@ -65,7 +65,7 @@ def test_an_acknowledgement_survives_a_crash_and_covers_no_later_records(source_
         broker.resume()
 
     topics.delete(source, topic_name)
-    topics.create(source, topic_name)
+    topics.create(source, topic_name, is_empty=True)
     add_records(source_cluster, topic_name, 200)
-    _wait_for(engine, topic_name, 0, 0)
+    _wait_for(engine, topic_name, 200, 200)  # The acknowledgement was for another topic.
     assert not cutover.logged_errors(engine)
