@@ -150,15 +150,11 @@ def test_the_engine_is_killed(old, new, engine, topic_name, point):
     assert replayed(new, name) == lost
 
 
-def _wait_until_frozen(engine):
-    wait_until(lambda: "T (stopped)" in Path(f"/proc/{engine.pid}/status").read_text(), "the frozen process")
-
-
 def _start_with_limit(cluster, engine, name, max_bytes):
     """Lower the size limit of a topic just before the first write of its replay, and return the failed operation."""
     engine.crash_at("replay:1:frozen")
     call = _start(engine, name)
-    _wait_until_frozen(engine)
+    engine.wait_until_frozen()
     topics.alter(cluster.bootstrap_servers, name, {"max.message.bytes": str(max_bytes)})
     os.kill(engine.pid, signal.SIGCONT)
     request = v1.GetOperationRequest(id=call.result().id)
@@ -182,7 +178,7 @@ def test_a_frozen_leader_doubles_nothing_when_it_wakes(old, new, engine, start_e
     lost = _lose(old, new, engine, name, produce.random_bytes(3000))
     engine.crash_at("replay:2:frozen")
     call = _start(engine, name)
-    _wait_until_frozen(engine)
+    engine.wait_until_frozen()
     other = start_engine(state_topic=engine.state_topic)
     wait_until(lambda: len(replayed(new, name)) == len(lost), "the replay by the next leader")
     os.kill(engine.pid, signal.SIGCONT)
@@ -585,7 +581,7 @@ def test_the_cleaner_stays_away_from_an_interrupted_replay(old, new, table, topi
     effective = {"min.compaction.lag.ms": "0", "max.compaction.lag.ms": _EAGER["max.compaction.lag.ms"]}
     table.crash_at("replay:1:frozen_then_killed")
     call = _start(table, name)
-    _wait_until_frozen(table)
+    table.wait_until_frozen()
     produce.write(old.bootstrap_servers, name, _keyed(older="newer"))
     os.kill(table.pid, signal.SIGCONT)
     call.exception()

@@ -18,6 +18,7 @@ from clusterlink_engine.admin.log_writer import LogWriter
 from clusterlink_engine.admin.topics import Topics
 from clusterlink_engine.cli.main import main
 from clusterlink_engine.lifecycle import write_guard
+from clusterlink_engine.lifecycle.status import continuations
 from clusterlink_engine.model.mirrors import MirrorTopic, Phase
 from clusterlink_engine.set_aside.topic import SetTopic
 from clusterlink_engine.state import transaction
@@ -36,6 +37,7 @@ STEPS: dict[str, tuple[Any, str]] = {
     "write_block": (StateTopic, "write"),
     "producer_id": (own_producer, "init_producer_id"),
     "log_ends": (Topics, "log_ends"),
+    "compare": (continuations, "find_common"),
     "create_acls": (acls, "create_acls"),
     "delete_acls": (acls, "delete_acls"),
     "create_denial": (write_guard, "create_acls"),

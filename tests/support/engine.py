@@ -122,6 +122,10 @@ class EngineProcess(engine.EngineProcess):
         finally:
             self._crash_at = ""
 
+    def wait_until_frozen(self) -> None:
+        """Wait until it has reached a point at which it stops."""
+        wait_until(lambda: psutil.Process(self.pid).status() == psutil.STATUS_STOPPED, "the frozen process")
+
     @contextmanager
     def asleep(self, *, notices: bool = True) -> Iterator[None]:
         """Stop the process for a while; unless it notices, its machine is stopped, and no clock tells it for how long."""

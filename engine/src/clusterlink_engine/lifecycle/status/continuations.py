@@ -10,7 +10,7 @@ from clusterlink_engine.admin.open_transactions import sees_all_transactions
 from clusterlink_engine.admin.partitions import high_watermarks
 from clusterlink_engine.admin.topic_offsets import read_offsets
 from clusterlink_engine.base.aio import all_of, both, now_ms
-from clusterlink_engine.base.errors import ClusterUnavailableError
+from clusterlink_engine.base.errors import BrokerRefusedError, ClusterUnavailableError
 from clusterlink_engine.lifecycle.context import LeaderContext
 from clusterlink_engine.lifecycle.status.late_records import LateBatchSearch
 from clusterlink_engine.lifecycle.status.log_ends import copied_ends
@@ -25,6 +25,7 @@ from clusterlink_engine.model.states import MirrorError, MirrorWarning
 from clusterlink_engine.model.topic_settings import has_policy, is_mirror, is_only_compacted, retention_of
 from clusterlink_engine.runtime.flow import ClusterHandle
 from clusterlink_engine.set_aside.reading import TopicLog
+from clusterlink_engine.wire.error_codes import Code
 from clusterlink_engine.wire.metadata import TopicInfo
 from clusterlink_proto.operations.table import Verb
 
@@ -35,6 +36,9 @@ _AT_ONCE = 200
 _MAX_KEPT = 100_000
 
 _READ_SECONDS = 5.0
+
+# Of a comparison that has met deleted records.
+_REPETITIONS = 3
 
 _MORE_PARTITIONS = "it has more partitions than its source"
 _HANGING = "it has a hanging transaction, which no timeout ends (kafka-transactions.sh can find and abort it)"
@@ -195,6 +199,23 @@ class Continuations:
         ranges: Ranges,
     ) -> Continuation:
         """Compare the partitions that `expected` names, which were equal up to these offsets. None stands for the log end."""
+        # Retention or Kafka Streams may delete records after the log starts were read.
+        for _ in range(_REPETITIONS):
+            try:
+                return await self._between(mirror, own, source, expected, ranges)
+            except BrokerRefusedError as error:
+                if error.code != Code.OFFSET_OUT_OF_RANGE:
+                    raise
+        return await self._between(mirror, own, source, expected, ranges)
+
+    async def _between(
+        self,
+        mirror: MirrorTopic,
+        own: ClusterTopic,
+        source: ClusterTopic,
+        expected: Mapping[int, int | None],
+        ranges: Ranges,
+    ) -> Continuation:
         ours, theirs = await both(_offsets(own), _offsets(source))
         is_compacted = has_policy(ours.settings, "compact") or has_policy(theirs.settings, "compact")
         expired, source_expired = await both(_expired(own, ours, theirs), _expired(source, theirs, ours))
