@@ -141,7 +141,7 @@ class _Console(_Entry):
             label = f"[...document.querySelectorAll('label')].find((one) => one.textContent.startsWith('{option}'))"
             wait_until(lambda label=label: self.browser.evaluate(f"return !!{label}"), option)
             self.browser.evaluate(f"{label}.click()")
-        if button == "Restore":
+        if button == "Truncate and restore":
             self.browser.click("Preview")
         self.browser.wait_for("loses all records" if options else "They are set aside: ")
         self.browser.click(confirmation)
@@ -150,7 +150,7 @@ class _Console(_Entry):
         self._confirm("", "Fail back", "Fail back")
 
     def restore(self):
-        self._confirm(f"/topics/{self.name}", "Restore", "Restore 1 mirror topic")
+        self._confirm(f"/topics/{self.name}", "Truncate and restore", "Restore 1 mirror topic")
 
     def undo(self):
         self._confirm(f"/topics/{self.name}", "Undo the failover", "Undo the failover of 1 mirror topic")

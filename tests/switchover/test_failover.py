@@ -79,7 +79,8 @@ def test_a_drill_leaves_the_applications_of_a_route_alone_until_it_becomes_real(
             drill.engine.run("failover", LINK, *end)
     with drill.measuring():
         disaster.strike(drill)
-        assert "The drill becomes real." in drill.engine.run("failover", LINK, "--yes").stderr
+        asked = " ".join(drill.engine.run("failover", LINK, "--yes").stderr.split())
+    assert "The drill becomes real, and groups return to their last copied offsets." in asked
     assert drill.route()["active"] == "LOCAL"
     assert disaster.finish(drill, "local")
 
