@@ -190,16 +190,22 @@ def _losses(disaster: Disaster, clusters: Clusters, now: int) -> Iterator[Row]:
         growth = ", and growing"
     elif disaster.is_source_up and last_writes.get(latest):
         growth = f", the last one {ago(last_writes[latest], now)} ({latest})"
-    is_all_aside = disaster.is_source_up and not having(disaster.parts, RecordStatus.LEFT_BEHIND)
-    has_left_behind = not (is_all_aside and disaster.set_aside)
+    left = having(disaster.parts, RecordStatus.LEFT_BEHIND)
+    obstacles = sorted({source.obstacle for source in disaster.former_sources.values() if source.obstacle})
+    # The engine is always a few seconds behind a producer, which is no second kind of loss.
+    is_under_way = not obstacles and any(part.status is not RecordStatus.GONE for part in disaster.set_aside)
+    is_covered = is_under_way if left else bool(disaster.set_aside)
+    has_left_behind = not (disaster.is_source_up and is_covered)
+    if left and not has_left_behind:
+        growth += f". About {sum(part.records for part in left):,} to go."
     if has_left_behind:
         yield Row("Left behind", missing_text(disaster.records or RecordTotal({}), now) + growth)
     if deleted := having(disaster.parts, RecordStatus.DELETED):
         records = records_of(lost.total(deleted)._replace(is_exact=False))
         yield Row("GONE", f"{records}, which {clusters.remote} has deleted before they were copied")
     yield from _set_aside(disaster, "" if has_left_behind else growth)
-    for obstacle in sorted({source.obstacle for source in disaster.former_sources.values() if source.obstacle})[:1]:
-        yield Row("AT RISK", f"The engine sets no more aside, because {obstacle}.")
+    if obstacles:
+        yield Row("AT RISK", f"The engine sets no more aside, because {obstacles[0]}.")
 
 
 def _set_aside(disaster: Disaster, growth: str = "") -> Iterator[Row]:
