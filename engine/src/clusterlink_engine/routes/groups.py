@@ -249,7 +249,8 @@ async def copy_offsets(
     )
     changes: dict[str, Offsets] = {}
     for name, found in here.results.items():
-        offsets, before = at_range_starts(found, topics), there.results.get(name, {})
+        offsets = at_range_starts(found, topics)
+        before = there.results.get(name, {})
         kept = set() if stable else _behind(offsets, before)
         if changed := {key: offset for key, offset in offsets.items() if offset != before.get(key) and key not in kept}:
             changes[name] = changed

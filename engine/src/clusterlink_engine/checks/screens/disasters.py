@@ -192,7 +192,7 @@ def _losses(disaster: Disaster, clusters: Clusters, now: int) -> Iterator[Row]:
         growth = f", the last one {ago(last_writes[latest], now)} ({latest})"
     left = having(disaster.parts, RecordStatus.LEFT_BEHIND)
     obstacles = sorted({source.obstacle for source in disaster.former_sources.values() if source.obstacle})
-    # The engine is always a few seconds behind a producer, which is no second kind of loss.
+    # The engine lags a producer by a few seconds, so its newest records are counted in the same row.
     is_under_way = not obstacles and any(part.status is not RecordStatus.GONE for part in disaster.set_aside)
     is_covered = is_under_way if left else bool(disaster.set_aside)
     has_left_behind = not (disaster.is_source_up and is_covered)
